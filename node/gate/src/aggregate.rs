@@ -37,7 +37,8 @@ use crate::read::Received;
 
 const SWEEP_EVERY: Duration = Duration::from_secs(10);
 
-/// The call for one server, or the gateway's own reply. `answer` gets the filter for its response.
+/// Returns the call for one server, or the gateway's own response. For a call, also sets the
+/// response filter on `answer`.
 pub(crate) async fn rewrite(
     mut client: AggregateClient,
     received: Received,
@@ -50,7 +51,7 @@ pub(crate) async fn rewrite(
         ),
         Received::Call(call) => {
             let (asker, rewritten) = (call.asker(), route(&mut client, &call, answer).await);
-            // The next message is read in this one's memory.
+            // Recycle this message's buffer for the next one.
             drop(call.into_body(&client.gate.readers));
             (asker, rewritten)
         }
@@ -113,7 +114,7 @@ async fn request(
     own.map(Rewritten::Reply)
 }
 
-/// The methods that a policy allows or denies as a whole.
+/// Handles the methods that a policy allows or denies as a whole.
 async fn judged(
     client: &AggregateClient,
     method: &str,
@@ -154,7 +155,7 @@ async fn judged(
     if let Some((part, edits, name)) = found {
         return servers::send_on(client, part, (edits.finish(), name.as_deref()), answer).await;
     }
-    // The first server's own endpoint rejects it, and records that.
+    // Let the first server's pipeline reject the request and record the denial.
     match allowing.into_iter().chain(parts).next() {
         Some(part) => client.unopened(part, text).await,
         None => Ok(Rewritten::Reply(no_server(client))),

@@ -21,23 +21,23 @@ use crate::readers::Readers;
 use crate::sessions::resumable::Debt;
 use crate::sessions::session::Session;
 
-/// What happens to a message.
+/// How the pipeline handles a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallKind {
-    /// A notification that nobody knows: not forwarded.
+    /// An unknown notification, which is not forwarded.
     Dropped,
-    /// Decided by policy, recorded, forwarded, its outcome recorded.
+    /// Evaluated by the policy, recorded and forwarded. Its outcome is recorded too.
     Judged,
     /// `tools/list`: forwarded, filtered, recorded.
     List,
-    /// Asks for what the server says by itself: decided and recorded when it opens.
+    /// Opens a stream of server-initiated messages. Evaluated and recorded when it opens.
     Listen,
     /// Passes unrecorded: `initialize`, `ping`, `server/discover`, `logging/setLevel`, and the
     /// notifications that the specification names.
     Passing,
 }
 
-/// One message, and what its headers say. Only `read.rs` makes it.
+/// One message and the data from its headers. Only `read.rs` constructs it.
 #[derive(Debug)]
 pub(crate) struct Call {
     id: CallId,
@@ -45,9 +45,9 @@ pub(crate) struct Call {
     kind: CallKind,
     wire: Wire,
     sender: Sender,
-    /// It came in a batch, be it alone.
+    /// True if the message came in a batch, even a batch of one.
     pub(crate) is_in_batch: bool,
-    /// False if its client cannot answer a server's requests, although it has a session.
+    /// False if the client cannot respond to a server's requests, although it has a session.
     pub(crate) takes_requests: bool,
     /// Why the server's session did not open. The call is evaluated and recorded, but not sent.
     pub(crate) unsendable: Option<Box<Refusal>>,
@@ -57,31 +57,31 @@ pub(crate) struct Call {
     record: OnceLock<u64>,
 }
 
-/// Who sent a message, and when.
+/// The request metadata of a message: who sent it, and when.
 #[derive(Debug)]
 pub(crate) struct Sender {
-    /// What of the client's headers the server is told.
+    /// The client's headers that are forwarded to the server.
     pub(crate) headers: HeaderMap,
     pub(crate) session: Option<Session>,
-    /// The address that the client's connection came from.
+    /// The source address of the client's connection.
     pub(crate) from: Option<IpAddr>,
-    /// When the request's head was read.
+    /// When the request headers were read.
     pub(crate) received: Moment,
 }
 
-/// What it consists of.
+/// The content of a call.
 #[derive(Debug)]
 pub(crate) enum CallContent {
     /// A POST's message.
     Message(Box<Message>),
     /// A DELETE, which ends a session and has no body.
     EndSession,
-    /// A GET: the legacy era's `subscriptions/listen`, or the rest of a stream that broke off.
+    /// A GET: the legacy era's `subscriptions/listen`, or the resumption of a broken stream.
     Listen { rest_of: Option<Arc<Debt>> },
 }
 
 impl Call {
-    /// A message that was read and checked.
+    /// Wraps a parsed and validated message, and assigns its call ID.
     pub(crate) fn new(content: CallContent, kind: CallKind, wire: Wire, sender: Sender) -> Self {
         Self {
             id: new_id(),
@@ -97,7 +97,7 @@ impl Call {
         }
     }
 
-    /// Notes where its intent was recorded.
+    /// Stores the position of the call's intent in the audit log.
     pub(crate) fn note_record(&self, index: u64, frame: [u8; 32]) {
         self.record.get_or_init(|| index);
         if let Some(receipt) = &self.receipt {
@@ -105,27 +105,26 @@ impl Call {
         }
     }
 
-    /// Its ID and the index of its intent record, once it has one.
+    /// The call ID and the index of the intent record, once the intent is recorded.
     pub(crate) fn record(&self) -> Option<(CallId, u64)> {
         self.record.get().map(|index| (self.id, *index))
     }
 
-    /// Its id, which the book knows it by.
+    /// The ID that identifies the call in the audit log.
     pub(crate) fn id(&self) -> CallId {
         self.id
     }
 
-    /// What happens to it.
     pub(crate) fn kind(&self) -> CallKind {
         self.kind
     }
 
-    /// Lets it pass without a decision or a record, as a `ping` does.
+    /// Lets the call pass without a decision or a record, like a `ping`.
     pub(crate) fn pass_unrecorded(&mut self) {
         self.kind = CallKind::Passing;
     }
 
-    /// Whom an answer is for.
+    /// The data that is needed to respond to the call.
     pub(crate) fn asker(&self) -> Asker {
         match self.message() {
             Some(message) => asker(message, self.wire.era),
@@ -133,12 +132,12 @@ impl Call {
         }
     }
 
-    /// Era and version.
+    /// The protocol era and version.
     pub(crate) fn wire(&self) -> Wire {
         self.wire
     }
 
-    /// The message; none for a DELETE.
+    /// The message. `None` for a GET or a DELETE.
     pub(crate) fn message(&self) -> Option<&Message> {
         match &self.content {
             CallContent::Message(message) => Some(message),
@@ -146,8 +145,8 @@ impl Call {
         }
     }
 
-    /// The method of a request or notification; empty for others. A GET has the name that it got
-    /// in the modern era.
+    /// The method of a request or notification, and otherwise empty. A GET counts as
+    /// `subscriptions/listen`, its equivalent in the modern era.
     pub(crate) fn method(&self) -> &str {
         match &self.content {
             CallContent::Message(message) => message.method().unwrap_or_default(),
@@ -156,12 +155,11 @@ impl Call {
         }
     }
 
-    /// Whether it is a GET.
     pub(crate) fn is_get(&self) -> bool {
         matches!(self.content, CallContent::Listen { .. })
     }
 
-    /// The call whose stream it asks for the rest of.
+    /// The call whose stream this GET resumes.
     pub(crate) fn rest_of(&self) -> Option<Arc<Debt>> {
         match &self.content {
             CallContent::Listen { rest_of } => rest_of.clone(),
@@ -174,7 +172,6 @@ impl Call {
         self.message()?.tool_call()
     }
 
-    /// The session that it belongs to.
     pub(crate) fn session(&self) -> Option<&Session> {
         self.sender.session.as_ref()
     }
@@ -184,7 +181,7 @@ impl Call {
         self.sender.session.as_ref().map(Session::hash)
     }
 
-    /// What the client calls itself: by `_meta` in the modern era, by its user agent before.
+    /// The client's self-reported name: from `_meta` in the modern era, otherwise its user agent.
     pub(crate) fn client(&self) -> Cow<'_, str> {
         let label = self.message().and_then(Message::client_label);
         let agent = || self.sender.headers.get(USER_AGENT)?.to_str().ok();
@@ -194,13 +191,14 @@ impl Call {
         }
     }
 
-    /// What the client hands back that a server gave it.
+    /// The hashes of the server-issued task IDs and request states that the message presents.
     pub(crate) fn handles(&self) -> Vec<Handle> {
         let handles = self.message().into_iter().flat_map(Message::handles);
         handles.map(|text| handle(&text)).collect()
     }
 
-    /// What the server asked back about, where the call answers that.
+    /// If the call supplies input that the server requested, the handle of the call that it
+    /// continues.
     pub(crate) fn resumes(&self) -> Option<Handle> {
         let message = self.message()?;
         let params = message.params()?;
@@ -209,27 +207,27 @@ impl Call {
         is_answer.then(|| self.handles().pop().unwrap_or_else(|| again(message)))
     }
 
-    /// The address that the client's connection came from.
+    /// The source address of the client's connection.
     pub(crate) fn from(&self) -> Option<IpAddr> {
         self.sender.from
     }
 
-    /// When the request's head was read.
+    /// When the request headers were read.
     pub(crate) fn received(&self) -> Moment {
         self.sender.received
     }
 
-    /// What of the client's headers the server is told.
+    /// The client's headers that are forwarded to the server.
     pub(crate) fn headers(&self) -> &HeaderMap {
         &self.sender.headers
     }
 
-    /// The same, to send them. The call has none afterwards.
+    /// Takes the headers in order to send them, and leaves the call with none.
     pub(crate) fn take_headers(&mut self) -> HeaderMap {
         std::mem::take(&mut self.sender.headers)
     }
 
-    /// The client's valid `traceparent`: that of `_meta`, or else the header.
+    /// The client's valid `traceparent`, from `_meta` or else from the header.
     pub(crate) fn traceparent(&self) -> Option<&str> {
         let header = || {
             let text = self.sender.headers.get("traceparent")?.to_str().ok()?;
@@ -240,7 +238,7 @@ impl Call {
             .or_else(header)
     }
 
-    /// The call as its intent tells of it.
+    /// Builds the call's element of an intent.
     pub(crate) fn element(
         &self,
         (tool_definition, decision): (Option<[u8; 32]>, Decision),
@@ -270,7 +268,7 @@ impl Call {
         }
     }
 
-    /// HTTP method and body as they go upstream: the bytes that were judged, unchanged.
+    /// The HTTP method and body to send upstream: exactly the bytes that were evaluated.
     pub(crate) fn into_body(self, readers: &Readers) -> (Method, Vec<u8>) {
         match self.content {
             CallContent::Message(message) => (Method::POST, readers.recycle(*message)),
@@ -290,7 +288,7 @@ pub(crate) fn again(message: &Message) -> Handle {
     handle(&format!("{method}\0{name}\0{arguments}"))
 }
 
-/// What is remembered of something that a server gives to a client.
+/// Hashes a server-issued value, such as a task ID, into the form that the state stores.
 pub(crate) fn handle(text: &str) -> Handle {
     let digest = Sha256::new()
         .chain_update(b"tollbook handle v1\0")
@@ -301,7 +299,8 @@ pub(crate) fn handle(text: &str) -> Handle {
     Handle(hash)
 }
 
-/// Whom an answer to a message is for. A response has an id too, but of the server's own.
+/// The data needed to respond to a message. The ID of a response is the server's, so it is left
+/// out.
 pub(crate) fn asker(message: &Message, era: Era) -> Asker {
     let id = match message.head() {
         MessageHead::Request { id, .. } => Some(id.clone()),

@@ -22,32 +22,31 @@ use crate::answer::refusal::Refusal;
 use crate::day_keys;
 use crate::payload::{PayloadCipher, PayloadSecret, PayloadSecrets};
 
-/// Milliseconds of a day.
 const DAY_MS: u64 = 86_400_000;
 
-/// What the policy wants kept of one call.
+/// The data that the policy wants recorded for one call.
 #[derive(Clone, Debug)]
 pub(crate) struct WantedEvidence {
-    /// Only of a tool call. Other methods get commitments where they are captured.
+    /// Set only for tool calls. Other methods get commitments only if they are captured.
     commits: bool,
     rule: CaptureRule,
-    /// Path and JSON.
+    /// The path and JSON of each value that is recorded in plain text.
     shown: Vec<(String, String)>,
 }
 
 /// Makes the [`Committer`] of each call.
 #[derive(Debug)]
 pub struct Committers {
-    /// Has the day keys and the capture setting.
+    /// The source of the day keys and the capture setting.
     pub replica: Replica,
-    /// Has the payload secret.
+    /// The source of the payload secret.
     pub secrets: Arc<dyn PayloadSecrets>,
     /// This node has `replay.retention`: it captures tools' arguments where it can, even if the
     /// cluster's setting is `none`.
     pub captures_for_replay: bool,
 }
 
-/// Commits to one call's arguments and reply, and encrypts those that are captured.
+/// Commits to one call's arguments and response, and encrypts those that are captured.
 #[derive(Clone, Debug)]
 pub(crate) struct Committer {
     /// None if the grant has no key for the day.
@@ -57,18 +56,19 @@ pub(crate) struct Committer {
     plan: CapturePlan,
 }
 
-/// What is captured of one call.
+/// The capture settings for one call.
 #[derive(Clone, Copy, Debug)]
 struct CapturePlan {
     level: CaptureLevel,
     limit_bytes: usize,
     /// The policy denies the call if its arguments cannot be stored.
     is_required: bool,
-    /// Only `replay.retention` asks for it, so the call goes ahead without the payload secret.
+    /// Only `replay.retention` requires the capture, so the call proceeds without the payload
+    /// secret.
     is_for_replay: bool,
 }
 
-/// What an intent carries about a call's arguments.
+/// The data that an intent records about a call's arguments.
 #[derive(Debug, Default)]
 pub(crate) struct ArgumentEvidence {
     pub(crate) commitments: Vec<(String, [u8; 32])>,
@@ -77,7 +77,7 @@ pub(crate) struct ArgumentEvidence {
     pub(crate) denial: Option<NotCaptured>,
 }
 
-/// What an outcome carries about a reply.
+/// The data that an outcome records about a response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReplyEvidence {
     pub(crate) commitment: Option<[u8; 32]>,
@@ -85,7 +85,7 @@ pub(crate) struct ReplyEvidence {
 }
 
 impl WantedEvidence {
-    /// By the policy that decides; without one, as if it said nothing of it.
+    /// Reads the policy's audit settings for a call. Without a policy, the defaults apply.
     pub(crate) fn by(policy: Option<&Policy>, tool: Option<&ToolCall<'_>>) -> Self {
         let rule = policy.map(|policy| policy.capture(tool.map(|tool| &*tool.name)));
         let rule = rule.unwrap_or_default();
@@ -110,7 +110,7 @@ impl WantedEvidence {
         }
     }
 
-    /// The values that its record shows.
+    /// The values that are recorded in plain text.
     pub(crate) fn clear(self, call: CallId) -> impl Iterator<Item = Clear> {
         let shown = self.shown.into_iter();
         shown.map(move |(path, value)| Clear { call, path, value })
@@ -118,7 +118,8 @@ impl WantedEvidence {
 }
 
 impl Committers {
-    /// None if nothing is committed to. Creates the grant's key for the day if it has none yet.
+    /// Returns `None` if the call needs no commitments. Creates the grant's day key if it is
+    /// missing.
     pub(crate) async fn of_call(
         &self,
         grant: GrantId,
@@ -136,14 +137,14 @@ impl Committers {
         let Some((plan, mut stored, generation)) = found else {
             return Ok(None);
         };
-        // First, so that a new day key can be sealed with it.
+        // Get the secret first, so that a new day key can be encrypted with it.
         let secret = self.secret(plan, generation, within).await;
         if stored.is_none_or(|stored| stored == StoredDayKey::OnDisk) {
             let key = tokio::time::timeout(within, day_keys::obtain(&self.replica, grant, day));
             stored = Box::pin(key).await.map_err(|_late| Refusal::PastAdmit)??;
         }
         let secret = if stored.is_some() { secret? } else { None };
-        // An erased day has no key, and a sealed node opens none. The call is still recorded.
+        // An erased day has no key, and a sealed node can decrypt none. The call is still recorded.
         let day_key = stored
             .and_then(|stored| day_keys::open(stored, (grant, day), |of| self.secrets.secret(of)));
         let mut committer = Committer {
@@ -187,7 +188,8 @@ impl Committers {
         }
     }
 
-    /// Refuses a call that must be captured if this node cannot encrypt.
+    /// Returns the payload secret. Rejects a call that must be captured if this node cannot
+    /// encrypt.
     async fn secret(
         &self,
         plan: CapturePlan,
@@ -210,7 +212,7 @@ impl Committers {
 
 impl Committer {
     /// Commits to all arguments together and to each that a record can name, or to the `params` of
-    /// another method. `room` is what the intent's payloads may still take.
+    /// another method. `room` is the remaining payload budget of the intent, in bytes.
     pub(crate) fn arguments(
         &self,
         message: Option<&Message>,
@@ -250,7 +252,7 @@ impl Committer {
         }
     }
 
-    /// Commits to what the client gets in its place.
+    /// Commits to the message that the client receives in place of the server's response.
     pub(crate) fn delivered(&self, message: &[u8]) -> Option<[u8; 32]> {
         self.commit(DELIVERED, message)
     }
@@ -276,7 +278,7 @@ impl Committer {
 }
 
 impl ReplyEvidence {
-    /// Of the message that answers a call, byte for byte.
+    /// Commits to the exact bytes of a call's response, and captures them if required.
     pub(crate) fn of(committer: Option<&Committer>, message: &[u8]) -> Self {
         let Some(committer) = committer else {
             return Self::default();

@@ -1,4 +1,4 @@
-//! Creates, seals and opens day keys.
+//! Creates, encrypts (seals) and decrypts (opens) day keys.
 //!
 //! A day key is sealed by XOR with a keystream that BLAKE3 derives from the payload secret, the
 //! grant and the day. Only one key of a grant and day is ever used, so no keystream protects two.
@@ -12,7 +12,8 @@ use tollbook_state::{CommandResult, State, StoredDayKey, limits};
 use crate::answer::refusal::Refusal;
 use crate::payload::PayloadSecret;
 
-/// With the grant and day, it gives an input of another length than that of a call's key.
+/// Domain separation: with the grant and day, the input has a different length than for a call's
+/// key.
 const PURPOSE: [u8; 16] = *b"tollbook day key";
 
 fn apply_keystream(secret: &PayloadSecret, grant: GrantId, day: u32, bytes: &[u8; 32]) -> [u8; 32] {
@@ -35,7 +36,7 @@ pub fn seal(secret: &PayloadSecret, grant: GrantId, day: u32, key: &DayKey) -> S
     }
 }
 
-/// None if the key has yet to be read from disk, or `secret` lacks the generation that sealed it.
+/// Decrypts a day key. `None` if it has yet to be read from disk, or `secret` lacks its generation.
 pub fn open(
     stored: StoredDayKey,
     (grant, day): (GrantId, u32),
@@ -50,8 +51,8 @@ pub fn open(
     }
 }
 
-/// The key of a day that memory does not have: it is created, or read from disk if this node's
-/// clock is far off. None if it was erased. The first key that any node creates is used by all.
+/// Gets a day key that is not in memory: creates it, or reads it from disk if this node's clock is
+/// far off. `None` if it was erased. The first key that any node creates is used by all.
 pub(crate) async fn obtain(
     replica: &Replica,
     grant: GrantId,

@@ -45,24 +45,22 @@ use crate::record::ledger::{Admitted, Ended};
 use crate::sessions::resumable::Debt;
 use crate::sessions::session::{ID_BYTES_MAX, Session};
 
-/// The notification that a server waits for before it works.
+/// The notification that completes a session's handshake.
 const BEGINS: &str = "notifications/initialized";
 
-/// How a forwarded call ended, and what the client gets once that is on record.
+/// How a forwarded call ended, and what the client receives once the outcome is recorded.
 #[derive(Debug)]
 pub(crate) struct Forwarded {
-    /// For the book.
     pub(crate) outcome: Ended,
-    /// For the client.
     pub(crate) reply: Result<Reply, Refusal>,
-    /// What its client may come back for.
+    /// Set if the client may resume the call's stream.
     debt: Option<Arc<Debt>>,
-    /// The reply is the server's own answer.
+    /// True if the response came from the server, not from the gateway.
     is_servers: bool,
 }
 
 impl Forwarded {
-    /// What the client gets now that the outcome is on record, or is not.
+    /// Returns the client's response, given the result of recording the outcome.
     pub(crate) fn release(self, recorded: Result<(), Refusal>) -> Result<Reply, Refusal> {
         if let Some(debt) = &self.debt {
             debt.settle(recorded.is_ok().then_some(self.outcome.status));
@@ -71,7 +69,7 @@ impl Forwarded {
     }
 }
 
-/// Counts an outcome for the metrics, and leaves it with the answer for the call's trace.
+/// Counts an outcome in the metrics, and stores it in `answer` for the call's trace.
 fn count_outcome(
     gate: &Gate,
     grant: &Grant,
@@ -101,7 +99,7 @@ pub(crate) async fn forward(
     gate.metrics.admitted(grant.server, after_us);
     let mut exchange = Exchange::new(gate, grant, &call).await;
     exchange.is_of_call = true;
-    // An answer is inspected as it came, and gets its position and commitment after that.
+    // A response is inspected as received, and gets its position and commitment afterwards.
     match &admitted.inspector {
         Some(inspector) => exchange.inspector = Some(Arc::clone(inspector)),
         None => {
@@ -121,13 +119,13 @@ pub(crate) async fn forward(
             (judge_whole(&exchange, head.reply, &body), bytes)
         }
         Ok(Came::Stream { head, body }) => {
-            // Who takes no events cannot ask for what came after one.
+            // A client that does not accept events cannot resume a stream.
             if exchange.forms() != Forms::Json {
                 exchange.owe(admitted, began);
             }
             let (ending, bytes) = follow(&exchange, head, body, answer).await;
             let is_resumable = matches!(ending, Ending::Resumable);
-            // The client asks for the rest on another stream, as the protocol has it.
+            // The client resumes on another stream, as the protocol specifies.
             let judged = if is_resumable && exchange.follows.is_some() {
                 JudgedReply::new(Status::Detached, Ok(Reply::empty(StatusCode::OK)))
             } else {
@@ -159,8 +157,8 @@ pub(crate) async fn forward(
     }
 }
 
-/// Passes events on; to a client that takes none, only the answer comes, as a message. How the
-/// stream ended, and its bytes.
+/// Relays a stream's events. A client that does not accept events gets only the final response, as
+/// JSON. Returns how the stream ended, and its size in bytes.
 async fn follow(
     exchange: &Exchange<'_>,
     head: ReplyHead,
@@ -170,11 +168,11 @@ async fn follow(
     if exchange.forms() != Forms::Json {
         answer.begin(head.reply);
     }
-    // Boxed: it is large, and most answers are whole.
+    // Boxed, because the future is large and most responses are not streams.
     Box::pin(stream::follow(exchange, body, answer)).await
 }
 
-/// The end of a stream of events, where the client gets one.
+/// Formats the ending as an event if the client is receiving a stream.
 fn shaped(answer: &Answer, ending: Ending) -> Ending {
     if answer.begun() {
         as_event(ending)
@@ -183,7 +181,7 @@ fn shaped(answer: &Answer, ending: Ending) -> Ending {
     }
 }
 
-/// What ends an answer that has not begun is a message, and says so.
+/// Adds the JSON content type to a non-streamed response that has a body but no type.
 fn typed(answer: &Answer, reply: Reply) -> Reply {
     if answer.begun() || reply.body.is_empty() || reply.headers.contains_key(CONTENT_TYPE) {
         reply
@@ -196,7 +194,7 @@ fn counted(bytes: usize) -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
-/// Passes a message that is not recorded, and its answer.
+/// Forwards an unrecorded message, and relays its response.
 pub(crate) async fn pass(
     gate: &Arc<Gate>,
     grant: &Grant,
@@ -242,7 +240,7 @@ pub(crate) async fn pass(
         }
         Ok(Came::Stream { head, body }) => {
             let (mut ending, _bytes) = follow(&exchange, head, body, answer).await;
-            // Nobody asks for the rest of what can be asked again.
+            // A request that can simply be repeated is never resumed.
             if matches!(ending, Ending::Resumable) {
                 ending = Ending::Trouble(Trouble::Ended);
             }
@@ -253,9 +251,9 @@ pub(crate) async fn pass(
     }
 }
 
-/// Passes what nobody answers: a notification, an answer to a server's request, the end of a
-/// session. Clients take anything but a bare 202 for a message for the end of their connection, so
-/// that is what they get, whatever the server said.
+/// Forwards a message that gets no response: a notification, a response to a server's request, or
+/// the end of a session. Clients treat anything but an empty 202 for a message as the end of their
+/// connection, so they get that, whatever the server said.
 async fn tell(
     gate: &Arc<Gate>,
     grant: &Grant,
@@ -282,7 +280,7 @@ async fn tell(
             }
             Ok(Reply::empty(StatusCode::ACCEPTED))
         }
-        // Without its beginning a session does not work, and one that is gone must be begun anew.
+        // Report a lost handshake, which breaks the session, and a session that no longer exists.
         Err(judged) if !is_message || judged.never_reached && begins => {
             Err(unrecorded(judged.refusal()))
         }
@@ -296,12 +294,12 @@ async fn tell(
     }
 }
 
-/// What ran nothing and stands in no record leaves no outcome to be unsure of.
+/// Adapts an error for an unrecorded request, which ran nothing and so has no unknown outcome.
 fn unrecorded(refusal: Refusal) -> Refusal {
     if let Refusal::Unanswered(trouble) = refusal {
         return Refusal::UpstreamBroken(trouble);
     }
-    // The node stops, or the client took nothing.
+    // The node is stopping, or the client stopped reading.
     if refusal == Refusal::Unsettled {
         Refusal::Draining
     } else {
@@ -309,7 +307,7 @@ fn unrecorded(refusal: Refusal) -> Refusal {
     }
 }
 
-/// The server's session id never reaches the client: it goes sealed, with what it is for.
+/// Encrypts the server's session ID, bound to the grant and server, so the client never sees it.
 fn seal(exchange: &Exchange<'_>, head: ReplyHead, answer: &[u8]) -> Result<Reply, Refusal> {
     let Some(upstream_id) = head.session else {
         return Ok(head.reply);

@@ -33,84 +33,75 @@ use crate::sender::SenderFault;
 use crate::sessions::Sessions;
 use crate::signing::RequestSigner;
 
-/// Answers to servers' own requests on their way at once.
+/// The most concurrent responses from the gateway to servers' requests.
 const SERVER_ANSWERS: usize = 64;
-/// Requests passed on to other nodes at once. Each is a stream on the connection that consensus
-/// needs, which has room for four times as many.
+/// The most concurrent requests forwarded to other nodes. Each is a stream on the connection that
+/// consensus also needs, which has room for four times as many.
 const PASSED_ON: usize = 256;
 
-/// Lists of tools that are hashed and examined at once, each on a thread of its own.
+/// The most tool lists that are hashed and examined at once, each on its own thread.
 const LISTS: usize = 4;
-/// Bytes of a reply that is long to read.
+/// The size above which a response is slow to parse.
 const LONG_REPLY_BYTES: usize = 64 << 10;
 
-/// For calls that a stop has cut, and for connections that end with it, to finish.
+/// How long a shutdown waits for interrupted calls to finish, and then for connections.
 const CUT_WITHIN: Duration = Duration::from_secs(5);
 
-/// Judges and forwards calls.
+/// The gateway, which evaluates and forwards calls.
 #[derive(Debug)]
 pub struct Gate {
-    /// The state and the log.
+    /// The replicated state and the Raft log.
     pub replica: Replica,
-    /// The other nodes.
+    /// The cluster's membership and peers.
     pub members: Members,
-    /// Whether calls are taken.
+    /// Whether this node accepts calls.
     pub health: Arc<Health>,
     /// Compiled policies.
     pub(crate) policies: Policies,
-    /// Reserves, records, counts refusals.
+    /// Reserves quota, records calls and counts rejected requests.
     pub(crate) ledger: Ledger,
-    /// Reads messages.
+    /// The pool of message parsers.
     pub(crate) readers: Readers,
-    /// The way to the servers.
+    /// The connections to upstream servers.
     pub servers: Servers,
-    /// Clients' sessions.
     pub sessions: Sessions,
-    /// What is counted.
     pub(crate) metrics: Metrics,
     /// How clients reach this node.
     pub door: Door,
-    /// Sizes and counts.
     pub limits: Limits,
-    /// How long each wait may last.
     deadlines: SharedDeadlines,
-    /// The node's time.
     pub clock: Clock,
-    /// Calls and connections; the stop waits for them.
+    /// The tasks of calls and connections. A shutdown waits for them.
     pub tasks: TaskTracker,
     pub(crate) places: CallSlots,
-    /// The steps before a call is forwarded, for what is judged while another call is answered.
+    /// The admission steps, for messages that are evaluated while another call is in flight.
     pub(crate) admit: Admit,
 }
 
-/// What a gate is made of.
+/// The components from which a [`Gate`] is built.
 #[derive(Debug)]
 pub struct GateParts {
-    /// Where traced calls go; none if traces are off.
+    /// The queue for traced calls. `None` if tracing is off.
     pub traces: Option<TraceQueue>,
-    /// The state and the log.
+    /// The replicated state and the Raft log.
     pub replica: Replica,
-    /// The other nodes.
+    /// The cluster's membership and peers.
     pub members: Members,
-    /// Whether calls are taken.
+    /// Whether this node accepts calls.
     pub health: Arc<Health>,
-    /// The way to the servers.
+    /// The connections to upstream servers.
     pub servers: Servers,
-    /// Clients' sessions.
     pub sessions: Sessions,
     /// How clients reach this node.
     pub door: Door,
-    /// Sizes and counts.
     pub limits: Limits,
-    /// How long each wait may last.
     pub deadlines: Deadlines,
-    /// The node's time.
     pub clock: Clock,
-    /// Tasks that the stop of the node waits for.
+    /// The tasks that a shutdown waits for.
     pub tasks: TaskTracker,
-    /// The book's origin, where clients are told at which place of it their calls stand.
+    /// The log ID, if clients are told their calls' positions in the audit log.
     pub told: Option<Arc<str>>,
-    /// Seals the arguments of calls that wait for approval.
+    /// Encrypts the arguments of calls that are pending approval.
     pub sealer: Arc<dyn Sealer>,
     /// Commits to arguments and results, and encrypts them.
     pub committers: Committers,
@@ -118,34 +109,34 @@ pub struct GateParts {
     pub signer: RequestSigner,
 }
 
-/// See `request.rs`.
+/// The admission steps. See `request.rs`.
 pub(crate) type Admit = for<'a> fn(
     &'a Arc<Gate>,
     &'a Grant,
     Vec<&'a Call>,
 ) -> BoxFuture<'a, Result<(Grant, Vec<Admitted>), Unadmitted>>;
 
-/// Room for what goes on at once.
+/// The concurrency limits of the gateway.
 #[derive(Debug)]
 pub(crate) struct CallSlots {
-    /// Threads for calls that would hold up others.
+    /// The runtime for calls that would delay others on the consensus thread.
     pub(crate) elsewhere: Handle,
-    /// Calls on their way.
+    /// In-flight calls.
     pub(crate) calls: Arc<Semaphore>,
-    /// Answers to servers' own requests.
+    /// The gateway's responses to servers' requests.
     pub(crate) answers: Arc<Semaphore>,
-    /// Requests passed on to other nodes.
+    /// Requests forwarded to other nodes.
     pub(crate) passed_on: Arc<Semaphore>,
-    /// Long replies that are read.
+    /// Large responses that are being parsed.
     long_replies: Semaphore,
-    /// Lists of tools that are compared with their inventories.
+    /// Tool lists that are being compared with their inventories.
     pub(crate) lists: Semaphore,
     /// One check at a time, so that a secret's file that cannot be read blocks only one thread.
     pub(crate) outage_check: Arc<Semaphore>,
 }
 
 impl CallSlots {
-    /// For so many calls.
+    /// `calls` is the limit for in-flight calls.
     pub(crate) fn new(calls: usize) -> Self {
         Self {
             elsewhere: Handle::current(),
@@ -158,8 +149,8 @@ impl CallSlots {
         }
     }
 
-    /// Waits until a reply of this length may be read: between two long ones all others that share
-    /// the thread are served.
+    /// Waits for a turn to parse a response of this size. Other tasks on the thread get to run
+    /// between two large responses.
     pub(crate) async fn to_read(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
         if bytes <= LONG_REPLY_BYTES {
             return None;
@@ -171,7 +162,6 @@ impl CallSlots {
 }
 
 impl Gate {
-    /// `admit`: see the field.
     pub(crate) fn new(parts: GateParts, admit: Admit) -> Self {
         let GateParts {
             traces,
@@ -225,18 +215,18 @@ impl Gate {
         &self.ledger.signer
     }
 
-    /// How long each wait may last.
+    /// The current timeouts.
     pub fn deadlines(&self) -> Deadlines {
         self.deadlines.get()
     }
 
-    /// Replaces the deadlines. Waits that have begun keep theirs.
+    /// Replaces the timeouts. Waits that have begun keep their deadlines.
     pub fn set_deadlines(&self, deadlines: Deadlines) {
         self.deadlines.set(deadlines);
     }
 
-    /// Lets calls end within the drain deadline, and cuts the rest, whose outcome is `unknown`. The
-    /// node takes nothing new by now.
+    /// Lets calls finish within the drain timeout, and interrupts the rest, whose outcome is
+    /// `unknown`. The node has already stopped accepting calls.
     pub async fn end(&self) {
         let all = u32::try_from(self.limits.calls).unwrap_or(u32::MAX);
         let places = &self.places.calls;
@@ -244,20 +234,20 @@ impl Gate {
         if drained.await.is_err() {
             tracing::warn!("calls were still in flight; their outcome is recorded as unknown");
             self.health.cut.cancel();
-            // Each has its outcome on record by then, or is closed by the stop's own record.
+            // Each call records its outcome by then, or is closed by the node's stop record.
             drop(tokio::time::timeout(CUT_WITHIN, places.acquire_many(all)).await);
         }
         self.servers.close();
         self.tasks.close();
-        // The ends of answers that clients are still taking.
+        // Wait for clients that are still reading the end of a response.
         drop(tokio::time::timeout(CUT_WITHIN, self.tasks.wait()).await);
         self.ledger.flush_refusals().await;
     }
 
-    /// A place for one call, where the node takes calls, has a vote, and not all of `limits.calls`
-    /// are on their way.
+    /// Takes a slot for one call, if the node accepts calls, is a voter, and has fewer than
+    /// `limits.calls` in flight.
     pub(crate) fn take_place(&self) -> Result<OwnedSemaphorePermit, Refusal> {
-        // First: while the node stops, the stop itself waits for all places, so none is free.
+        // Check this first: a shutdown waits for all slots, so none is free during one.
         let open = self.health.check_open();
         let place = open.and_then(|()| self.health.check_vote()).and_then(|()| {
             let place = Arc::clone(&self.places.calls).try_acquire_owned();
@@ -266,13 +256,13 @@ impl Gate {
         place.inspect_err(|refusal| self.metrics.refused(refusal))
     }
 
-    /// Calls on their way.
+    /// The number of in-flight calls.
     pub fn calls(&self) -> usize {
         let free = self.places.calls.available_permits();
         self.limits.calls.saturating_sub(free)
     }
 
-    /// Counts a refusal: in the metrics, against the grant's budget, and for the book.
+    /// Counts a rejected request in the metrics, against the grant's budget, and for the audit log.
     pub(crate) fn note_refusal(&self, grant: &Grant, refusal: &Refusal) {
         self.metrics.refused(refusal);
         if refusal.is_denial() {
@@ -281,7 +271,7 @@ impl Gate {
         self.ledger.note_refusal(grant, refusal);
     }
 
-    /// Counts a refusal of somebody who is no grant's: in the metrics and for the book.
+    /// Counts a rejected unauthenticated request, in the metrics and for the audit log.
     pub(crate) fn note_stranger(&self, source: Option<IpAddr>, refusal: &Refusal) {
         self.metrics.refused(refusal);
         self.ledger.note_stranger(source, refusal);
@@ -293,17 +283,17 @@ impl Gate {
         self.note_stranger(None, &Refusal::Unauthenticated(reason));
     }
 
-    /// The labels that the policies in force give to results, but for the policy of this name.
+    /// The labels that the active policies assign, except for the policy named `policy`.
     pub async fn labels_beside(&self, policy: &str) -> BTreeSet<String> {
         self.policies.labels_beside(policy).await
     }
 
-    /// Whether an active policy has calls captured, whatever the cluster's setting is.
+    /// Whether any active policy captures calls, regardless of the cluster's setting.
     pub fn any_policy_captures(&self) -> bool {
         self.policies.any_captures()
     }
 
-    /// Traced calls that wait to be sent; none if traces are off.
+    /// The queue of traced calls. `None` if tracing is off.
     pub fn traces(&self) -> Option<&TraceQueue> {
         self.metrics.traces.as_ref()
     }

@@ -17,27 +17,26 @@ use crate::inbound::Inbound;
 use crate::sender::{RequestSender, SenderFault};
 use crate::token::{Token, TokenClass};
 
-/// A grant whose token was presented and found live, as it stood then. Only this module makes one.
+/// A snapshot of a grant that was active when its token was presented. Only this module creates
+/// one.
 #[derive(Clone, Debug)]
 pub(crate) struct Grant {
-    /// Public handle.
+    /// The grant's public ID.
     pub(crate) id: GrantId,
-    /// The server that it is for.
     pub(crate) server: ServerId,
-    /// Which revision of the grant this is.
     pub(crate) revision: u64,
-    /// Which revision of its server was seen with it.
+    /// The server's revision at the time of the snapshot.
     pub(crate) server_revision: u64,
     /// Where the server is.
     pub(crate) upstream: Upstream,
-    /// Name of its policy; none denies all.
+    /// The name of the grant's policy. `None` denies everything.
     pub(crate) policy: Option<String>,
-    /// Whether the gate signs in at its server.
+    /// Whether the gateway uses upstream OAuth for the server.
     pub(crate) is_connected: bool,
     presented: Presented,
 }
 
-/// What a client has shown.
+/// The credentials that a client has presented.
 #[derive(Clone, Debug)]
 struct Presented {
     token: PresentedToken,
@@ -46,7 +45,8 @@ struct Presented {
 
 #[derive(Clone, Copy, Debug)]
 enum PresentedToken {
-    /// An access token of this sign-in, valid until then. What it began lasts with the sign-in.
+    /// An access token of this sign-in, with its expiry. Work that the token started may continue
+    /// as long as the sign-in lasts.
     Access(SignedIn, Micros),
     /// Hash of a grant's own token.
     Token(TokenHash),
@@ -68,8 +68,8 @@ impl Grant {
         })
     }
 
-    /// Stands for all servers of a grant until a request is rewritten for one of them. It has no
-    /// server and no policy, so no call could be admitted by it.
+    /// Represents all servers of a grant until a request is rewritten for one of them. It has no
+    /// server and no policy, so it cannot admit a call.
     fn whole(grant: &StoredGrant, presented: &Presented) -> Self {
         Self {
             id: grant.id,
@@ -86,7 +86,7 @@ impl Grant {
         }
     }
 
-    /// The sign-in that it is used by, and when the access token that was shown ends.
+    /// The sign-in through which the grant is used, and the expiry of the presented access token.
     pub(crate) fn sign_in(&self) -> Option<(SignedIn, Micros)> {
         match self.presented.token {
             PresentedToken::Access(under, until) => Some((under, until)),
@@ -94,7 +94,7 @@ impl Grant {
         }
     }
 
-    /// What its sender has proven beyond the token.
+    /// The evidence about the sender, beyond the token, for the audit log.
     pub(crate) fn evidence(&self, state: &State) -> SenderEvidence {
         let holder = state
             .parent_of(&self.id)
@@ -102,12 +102,12 @@ impl Grant {
         self.presented.sender.evidence(state.binding(&holder))
     }
 
-    /// Whether it stands for the gateway itself, and for no client.
+    /// Whether this represents the gateway itself rather than a client.
     pub(crate) const fn is_own(&self) -> bool {
         self.revision == 0
     }
 
-    /// For whom its server keeps a process or a stream.
+    /// The key under which a process or stream of the server is held for this grant.
     pub(crate) fn holder(&self) -> ProcessOwner {
         ProcessOwner {
             grant: self.id,
@@ -116,22 +116,24 @@ impl Grant {
         }
     }
 
-    /// Whether each node has the server for itself, so that a session stays where it began.
+    /// Whether the server's process or stream is node-local, so that a session stays on its first
+    /// node.
     pub(crate) fn is_served_here(&self) -> bool {
         self.upstream.url().is_none() || self.upstream.transport() == Transport::Events
     }
 }
 
-/// What an unknown id is compared with. No token hashes to it.
+/// The dummy hash that is compared for an unknown ID. No token hashes to it.
 const NOBODY: TokenHash = TokenHash([0; 32]);
 
-/// The id under which the gate itself asks a server. No token has it.
+/// The grant ID for the gateway's own requests to a server. No token has it.
 pub(crate) const OWN: GrantId = GrantId([0; 12]);
 
-/// What the gate itself asks a server under. It has no policy, so no call could be admitted by it.
+/// The grant for the gateway's own requests to a server. It has no policy, so it cannot admit a
+/// call.
 pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
     let (server, is_connected) = (state.server(&id)?, state.connector(&id).is_some());
-    // The tokens of a connection are found by way of a grant.
+    // A server's OAuth tokens are looked up through a grant.
     let any = || {
         state
             .grants()
@@ -153,8 +155,8 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
 }
 
 /// The grant whose token the request carries, if it is active: its part for the server that the
-/// path names, or the whole.
-/// An unknown id and a wrong secret take the same way and the same time.
+/// path names, or the whole grant. An unknown ID and a wrong secret take the same code path and the
+/// same time.
 pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant, Refusal> {
     let sender = inbound.sender.clone();
     let proof = inbound
@@ -162,7 +164,7 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
         .map_err(|fault| Unauthenticated::Sender(fault, None));
     let token = proof.and_then(|_| presented(&inbound.headers, &sender));
     let token = token.map_err(Refusal::Unauthenticated)?;
-    // Each listener has its own tokens. A peer that passes a request on has seen to that.
+    // Each listener accepts its own class of tokens. A forwarding peer has already checked that.
     let takes_access = inbound.of_people || inbound.source.is_none();
     let found = if token.class() == TokenClass::Grant && !inbound.of_people {
         Ok((GrantId(token.id()), PresentedToken::Token(token.hash())))
@@ -185,7 +187,7 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
             }
         }
     })?;
-    // In OAuth a token for another resource is no token: the client then asks for the right one.
+    // In OAuth, a token for another resource is invalid. A 401 makes the client get the right one.
     grant.ok_or(if inbound.of_people {
         Refusal::Unauthenticated(Unauthenticated::Unknown)
     } else {
@@ -193,7 +195,7 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
     })
 }
 
-/// The sign-in of an access token whose time is not over.
+/// The sign-in of an access token that has not expired.
 fn signed_in(
     replica: &Replica,
     token: &Token,
@@ -224,9 +226,8 @@ fn signed_in(
     })
 }
 
-/// The same grant as it stands now, with its server: for what is not held against both at
-/// admission, and for deciding again. A token that a rotation has ended meanwhile opens nothing
-/// more.
+/// Reloads a grant and its server, for requests that admission does not check, and for evaluating a
+/// call again. Fails if a rotation has invalidated the token meanwhile.
 pub(crate) fn refresh(replica: &Replica, grant: &Grant) -> Result<Grant, Refusal> {
     let now = live(replica, grant.id, &grant.presented, |state, now| {
         Grant::of(state, now, &grant.presented)
@@ -256,7 +257,7 @@ pub(crate) fn parts(replica: &Replica, whole: &Grant) -> Result<Vec<GrantPart>, 
     })
 }
 
-/// The one of them that has this prefix.
+/// The grant's part that has this prefix.
 pub(crate) fn part(
     replica: &Replica,
     whole: &Grant,
@@ -271,7 +272,7 @@ pub(crate) fn part(
     })
 }
 
-/// Reads the grant of this ID, if what was shown opens it and if it is active.
+/// Reads the grant with this ID, if the presented credentials are valid for it and it is active.
 fn live<T>(
     replica: &Replica,
     id: GrantId,
@@ -281,14 +282,14 @@ fn live<T>(
     let wall = replica.now();
     let found = replica.read(|state| {
         let grant = state.grant(&id);
-        // The later of both clocks: the log's own decides at admission anyway.
+        // Use the later of the wall clock and Raft log time, which decides at admission anyway.
         let now = wall.max(state.now());
         let holder = grant.map(|grant| state.token_holder(grant));
         let stored = holder.map_or(NOBODY, |grant| grant.token);
         let former = holder.and_then(|grant| grant.former_at(now));
         let opens = match presented.token {
             PresentedToken::Access(under, _) => state.is_signed_in(under, &id, now),
-            // Both are compared, whatever the first comparison comes to.
+            // Compare both hashes without short-circuiting.
             PresentedToken::Token(token) => {
                 (token.0.ct_eq(&stored.0) | token.0.ct_eq(&former.unwrap_or(NOBODY).0)).into()
             }

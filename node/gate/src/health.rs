@@ -16,51 +16,50 @@ use tollbook_upstream::clock::Stamps;
 
 use crate::answer::refusal::Refusal;
 
-/// How long a quorum's last word counts.
+/// How long the last contact with a quorum counts.
 const QUORUM_HEARD: Duration = Duration::from_secs(5);
-/// Entries that a node may lack of what the leader has applied, and still get calls.
+/// How many entries a node may lag behind the leader's applied index and still be ready.
 const LAG: u64 = 1_000;
 
-/// What a node is to its cluster.
+/// A node's role in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PartInCluster {
-    /// Gets entries and has no vote, or is not heard of yet.
+    /// Receives entries without a vote, or is not in the applied membership yet.
     Learner,
-    /// Was a member and is none.
+    /// Is no longer a member.
     Removed,
-    /// Has a vote.
     Voter,
 }
 
-/// See the module.
+/// The readiness of this node, and the reasons why it may not accept calls.
 #[derive(Debug)]
 pub struct Health {
     node: u32,
     replica: Replica,
     members: Members,
     stamps: Arc<Stamps>,
-    /// The node stops: it takes nothing new.
+    /// Cancelled when the node begins to stop, and accepts no new requests.
     pub stopping: CancellationToken,
-    /// The stop waits no longer for the calls that are still on their way.
+    /// Cancelled when a shutdown no longer waits for in-flight calls.
     pub(crate) cut: CancellationToken,
-    /// Less than the disk's reserve is free.
+    /// Free disk space is below the reserve.
     disk_low: AtomicBool,
-    /// The node stopped itself.
+    /// The node stopped itself after an error.
     failed: AtomicBool,
-    /// It takes no new calls, but serves on.
+    /// The node accepts no new calls, but keeps running.
     drained: AtomicBool,
-    /// A policy in force does not compile here.
+    /// An active policy does not compile on this node.
     policy_broken: AtomicBool,
-    /// There are credentials that this node cannot open.
+    /// There are credentials that this node cannot decrypt.
     sealed: AtomicBool,
-    /// How far the leader has applied, as it last said; 0 where this node leads, or nobody says so.
+    /// The leader's last reported applied index. 0 if this node leads, or has no report.
     leader_applied: AtomicU64,
-    /// Why servers gave this node no list of their tools, each with the server's revision.
+    /// Why each server failed to give this node its tool list, with the server's revision.
     list_failures: Mutex<BTreeMap<ServerId, (u64, String)>>,
 }
 
 impl Health {
-    /// Of node `node`, which is well.
+    /// Starts out healthy. `node` is this node's ID.
     pub fn new(node: u32, replica: Replica, members: Members, stamps: Arc<Stamps>) -> Self {
         Self {
             node,
@@ -79,14 +78,14 @@ impl Health {
         }
     }
 
-    /// Why the server, as it is defined now, last gave this node no list of its tools.
+    /// Why the current revision of the server last failed to give this node its tool list.
     pub fn list_failure(&self, server: &Server) -> Option<String> {
         let failures = self.list_failures.lock();
         let (revision, why) = failures.get(&server.id)?;
         (*revision == server.revision).then(|| format!("server `{}` {why}", server.name))
     }
 
-    /// Remembers a failure with the server's revision; none: a list has come.
+    /// Stores a failure with the server's revision. `None` clears it after a list has arrived.
     pub(crate) fn set_list_failure(&self, server: ServerId, failure: Option<(u64, String)>) {
         let Some(failure) = failure else {
             self.list_failures.lock().remove(&server);
@@ -99,13 +98,13 @@ impl Health {
         });
     }
 
-    /// Waits so long. True: the node stops, and so does whoever looks after it.
+    /// Sleeps for `pause`. Returns true if the node is stopping, so that background tasks stop too.
     pub async fn stops_within(&self, pause: Duration) -> bool {
         let pause = tokio::time::sleep(pause);
         self.stopping.run_until_cancelled(pause).await.is_none()
     }
 
-    /// Refuses where this node has no vote: it may lack what was decided.
+    /// Fails if this node is not a voter, because its state may then be out of date.
     pub(crate) fn check_vote(&self) -> Result<(), Refusal> {
         if self.part() == PartInCluster::Voter {
             Ok(())
@@ -114,12 +113,12 @@ impl Health {
         }
     }
 
-    /// Notes whether a policy in force does not compile here.
+    /// Sets whether an active policy does not compile on this node.
     pub(crate) fn set_policy_broken(&self, broken: bool) {
         self.policy_broken.store(broken, Ordering::Relaxed);
     }
 
-    /// Refuses what is new while the node stops, or once it is drained.
+    /// Fails while the node is stopping, or once it is drained.
     pub(crate) fn check_open(&self) -> Result<(), Refusal> {
         if self.stopping.is_cancelled() || self.drained.load(Ordering::Relaxed) {
             Err(Refusal::Draining)
@@ -128,8 +127,8 @@ impl Health {
         }
     }
 
-    /// Refuses what would be recorded while the node stops, while the disk is nearly full, or while
-    /// the machine's clock stands far from where the log's stamps went on.
+    /// Fails if nothing may be recorded: the node is stopping, the disk is nearly full, or the wall
+    /// clock has jumped relative to the Raft log's timestamps.
     pub(crate) fn check_writable(&self) -> Result<(), Refusal> {
         self.check_open()?;
         if self.disk_low.load(Ordering::Relaxed) {
@@ -147,11 +146,11 @@ impl Health {
         self.check_quorum().is_ok()
     }
 
-    /// Refuses what passes unrecorded where this node has not heard from a quorum lately.
+    /// Fails if this node has not heard from a quorum recently. Guards unrecorded requests.
     pub(crate) fn check_quorum(&self) -> Result<(), Refusal> {
         let status = self.members.status();
         let mut voters = status.members.iter().filter(|(_, member)| member.voter);
-        // Nobody else's word counts, so nobody's is waited for.
+        // The only voter is a quorum by itself.
         let alone = voters.all(|(node, _)| *node == status.node) && status.leads;
         if alone || status.quorum.is_some_and(|ago| ago < QUORUM_HEARD) {
             Ok(())
@@ -160,7 +159,7 @@ impl Health {
         }
     }
 
-    /// What this node is to its cluster, as far as it has applied.
+    /// This node's role in the membership that it has applied.
     fn part(&self) -> PartInCluster {
         let me = self.node;
         self.replica.read(|state| {
@@ -173,17 +172,17 @@ impl Health {
         })
     }
 
-    /// Takes no new calls until the node is started again.
+    /// Stops accepting new calls until the node is restarted.
     pub fn drain(&self) {
         self.drained.store(true, Ordering::Relaxed);
     }
 
-    /// Notes how far the leader has applied; 0: this node leads, or nobody says so.
+    /// Sets the leader's applied index. 0 if this node leads, or has no report.
     pub fn set_leader_applied(&self, index: u64) {
         self.leader_applied.store(index, Ordering::Relaxed);
     }
 
-    /// Notes whether there are credentials that this node cannot open.
+    /// Sets whether there are credentials that this node cannot decrypt.
     pub fn set_sealed(&self, sealed: bool) {
         self.sealed.store(sealed, Ordering::Relaxed);
     }
@@ -199,7 +198,7 @@ impl Health {
         }
     }
 
-    /// Stops serving after an error that must not be gone on with.
+    /// Stops serving after a fatal error.
     pub fn fail(&self, error: &dyn std::error::Error) {
         tracing::error!(%error, "the node stops serving");
         self.failed.store(true, Ordering::Relaxed);
@@ -211,7 +210,7 @@ impl Health {
         self.disk_low.load(Ordering::Relaxed)
     }
 
-    /// Why this node should get no calls; empty where it should.
+    /// The reasons why this node should get no calls. Empty if it is ready.
     pub fn unready(&self) -> Vec<&'static str> {
         let mut reasons = Vec::new();
         if self.failed.load(Ordering::Relaxed) {

@@ -33,18 +33,17 @@ use crate::tls::Tls;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::PROTOCOL_VERSION;
 
-/// `Mcp-Session-Id`.
 pub(crate) const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
 
-/// Headers that decide who asks and for which host: two of one kind would let two readers choose
-/// differently. Those about the message are checked with it (`tollbook_mcp::headers`).
+/// Headers that identify the caller and the host. If one were repeated, two parsers could choose
+/// different values. Headers about the message are checked with it (`tollbook_mcp::headers`).
 const ONCE: [(&HeaderName, &str); 3] = [
     (&AUTHORIZATION, "Authorization"),
     (&HOST, "Host"),
     (&ORIGIN, "Origin"),
 ];
 
-/// What the path names.
+/// The endpoint that a request's path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestPath {
     /// `/mcp/<uuid>` or `/mcp/<uuid>/`.
@@ -55,7 +54,7 @@ pub(crate) enum RequestPath {
     Named,
     /// `/.well-known/oauth-*`.
     OAuth,
-    /// `/readyz`, for what spreads clients over nodes.
+    /// `/readyz`, for load balancers.
     Ready,
     /// `/.well-known/jwks.json`, for servers that verify assertions.
     Keys,
@@ -72,7 +71,7 @@ pub(crate) enum AggregatePath {
     Search,
 }
 
-/// No server's name can have a tilde.
+/// The path of the search endpoint. It cannot collide, because no server's name has a tilde.
 pub const SEARCH_PATH: &str = "/mcp/~search/";
 
 /// Whether a path is one of the endpoints for all servers.
@@ -90,43 +89,43 @@ impl AggregatePath {
     }
 }
 
-/// One request of a client.
+/// A client request whose version, host, origin and path have been checked.
 #[derive(Debug)]
 pub(crate) struct Inbound {
-    /// POST, DELETE, or GET of events; everything else was refused.
+    /// POST, DELETE, or a GET for events. Other methods have been rejected.
     pub(crate) method: Method,
-    /// Which server the path names; `None`: none that can exist.
+    /// The server that the path names. `None` if it names no possible server.
     pub(crate) server: Option<ServerId>,
     /// Set if the path names all servers of the grant.
     pub(crate) aggregate: Option<AggregatePath>,
-    /// The request's headers.
     pub(crate) headers: HeaderMap,
-    /// Where it came from. None: a peer passed it on, which had checked the host.
+    /// The connection's source address. `None` if a peer checked the host and forwarded the
+    /// request.
     pub(crate) source: Option<IpAddr>,
-    /// When its head was read.
+    /// When the request headers were read.
     pub(crate) received: Moment,
-    /// Whether it came to the people's listener.
+    /// Whether the request came to the SSO listener.
     pub(crate) of_people: bool,
-    /// What it proves about its sender.
+    /// What the request proves about its sender.
     pub(crate) sender: RequestSender,
-    /// The proof of possession that it must use up, or why no token would make it acceptable.
+    /// The proof of possession that the request must use up, or a fault that no token can make up
+    /// for.
     pub(crate) proof: Result<Option<UsedProof>, SenderFault>,
     /// Set if the client has asked for a receipt.
     pub(crate) receipt: Option<Arc<ReceiptDraft>>,
     body: RequestBody,
 }
 
-/// A request that was refused before anyone was known.
+/// A request that was rejected before authentication.
 #[derive(Debug)]
 pub(crate) struct Unaccepted {
-    /// Why.
     pub(crate) refusal: Refusal,
     /// Request line and headers.
     pub(crate) head: Parts,
     body: RequestBody,
 }
 
-/// Marks a request whose length is said in two ways, of which the HTTP library took one.
+/// Marks a request that specifies its body length in two ways, of which hyper chose one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Twofold;
 
@@ -135,7 +134,7 @@ pub(crate) struct Twofold;
 #[derive(Clone, Debug)]
 pub(crate) struct OfPeople(pub(crate) Result<Option<VerifiedProof>, SenderFault>);
 
-/// Which hosts and origins are ours.
+/// The hosts, origins and proxies that this node accepts.
 #[derive(Clone, Debug)]
 pub struct OwnNames {
     /// Host names, without port, in lower case.
@@ -144,12 +143,11 @@ pub struct OwnNames {
     pub origins: Vec<String>,
     /// The certificate that clients are shown. Every name and address in it is an allowed host.
     pub certificate: Option<Tls>,
-    /// The proxies whose `X-Forwarded-For` counts.
+    /// The proxies whose `X-Forwarded-For` is trusted.
     pub proxies: Vec<IpNet>,
 }
 
 impl RequestPath {
-    /// Reads a request's path.
     pub(crate) fn parse(path: &str) -> Self {
         if path.starts_with("/.well-known/oauth-") {
             return Self::OAuth;
@@ -168,7 +166,7 @@ impl RequestPath {
             Some(name) => name,
             None => return Self::Unknown,
         };
-        // Only the hyphenated form in lower case: one server, one path.
+        // Accept only the hyphenated lowercase form, so that each server ID has one path.
         let mut text = Uuid::encode_buffer();
         match Uuid::try_parse(name) {
             Ok(uuid) if uuid.hyphenated().encode_lower(&mut text) == name => {
@@ -179,19 +177,19 @@ impl RequestPath {
     }
 }
 
-/// What follows `/mcp/`, without a last slash.
+/// The part of the path after `/mcp/`, without a trailing slash.
 pub(crate) fn last_segment(path: &str) -> Option<&str> {
     let rest = path.strip_prefix("/mcp/")?;
     Some(rest.strip_suffix('/').unwrap_or(rest))
 }
 
 impl OwnNames {
-    /// Whether `host` (a `Host` header) is one of ours, whatever the port.
+    /// Whether `host` (a `Host` header) is allowed, ignoring the port.
     pub(crate) fn knows_host(&self, host: &str) -> bool {
         self.knows_name(without_port(host))
     }
 
-    /// Whether a host name or IP address, without a port, is one of ours.
+    /// Whether a host name or IP address, without a port, is allowed.
     pub fn knows_name(&self, name: &str) -> bool {
         let is_listed = self
             .hosts
@@ -204,12 +202,12 @@ impl OwnNames {
                 .is_some_and(|tls| tls.covers(name))
     }
 
-    /// Whether pages of this origin may call the gate.
+    /// Whether pages of this origin may call the gateway.
     pub(crate) fn knows_origin(&self, origin: &str) -> bool {
         if self.origins.iter().any(|ours| ours == origin) {
             return true;
         }
-        // A page served from this machine is as near as the client itself.
+        // A page served from localhost is as trusted as a local client.
         let host = origin
             .strip_prefix("http://")
             .or_else(|| origin.strip_prefix("https://"));
@@ -224,7 +222,7 @@ impl OwnNames {
 }
 
 impl Inbound {
-    /// Checks what can be checked before anyone is known.
+    /// Runs the checks that precede authentication.
     pub(crate) fn accept(
         request: Request<Incoming>,
         source: Option<IpAddr>,
@@ -265,7 +263,7 @@ impl Inbound {
         self.sender.address
     }
 
-    /// A header's text, where it is visible ASCII.
+    /// A header's value, if it is visible ASCII.
     pub(crate) fn header(&self, name: &HeaderName) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
@@ -288,12 +286,12 @@ impl Inbound {
         Ok(body)
     }
 
-    /// Whom a refusal is for that no message was read for.
+    /// Finds the request's ID and era, to reject a request whose message was not parsed.
     pub(crate) async fn sender(&mut self, limits: &Limits, deadlines: &Deadlines) -> Asker {
         self.body.sender(limits, deadlines).await
     }
 
-    /// What a client gets of which no message was read.
+    /// The response that rejects a request whose message was not parsed.
     pub(crate) async fn refuse(
         &mut self,
         limits: &Limits,
@@ -305,7 +303,7 @@ impl Inbound {
 }
 
 impl Unaccepted {
-    /// What the client gets.
+    /// The response for the client.
     pub(crate) async fn reply(&mut self, limits: &Limits, deadlines: &Deadlines) -> Reply {
         self.body.refuse(limits, deadlines, &self.refusal).await
     }
@@ -336,7 +334,7 @@ fn identify(
     (sender, proof.map(|proof| proof.map(|proof| proof.used)))
 }
 
-/// What the path names, if the request may come in. From a peer the host was checked.
+/// Validates a request and resolves its path. `names` is `None` if a peer has checked the host.
 fn check(
     head: &Parts,
     names: Option<&OwnNames>,
@@ -376,7 +374,7 @@ fn names_modern(headers: &HeaderMap) -> bool {
     version.is_some_and(names_modern_era)
 }
 
-/// A host as it stands in a `Host` header, without its port.
+/// Strips the port from a `Host` header.
 pub(crate) fn without_port(host: &str) -> &str {
     match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or(rest),
@@ -384,7 +382,7 @@ pub(crate) fn without_port(host: &str) -> &str {
     }
 }
 
-/// Whether a client reads a stream of events. Others that GET the endpoint are browsers and probes.
+/// Whether the client accepts an event stream. Other GETs come from browsers and probes.
 fn takes_events(headers: &HeaderMap) -> bool {
     headers.get_all(ACCEPT).iter().any(|value| {
         let text = value.to_str().unwrap_or_default().to_ascii_lowercase();
@@ -416,7 +414,7 @@ pub(crate) fn check_head(parts: &Parts) -> Result<(), Refusal> {
             return Err(Refusal::HeaderRepeated { name });
         }
     }
-    // A header that `Connection` lists is for one hop: it would be checked and then not sent.
+    // A header that `Connection` lists is hop-by-hop: it would be checked but not forwarded.
     if parts.headers.get_all(CONNECTION).iter().any(lists_more) {
         return Err(Refusal::HeaderFault(HeaderFault::Unreadable {
             header: "Connection",
@@ -426,12 +424,12 @@ pub(crate) fn check_head(parts: &Parts) -> Result<(), Refusal> {
 }
 
 pub(crate) fn check_host(parts: &Parts, names: &OwnNames) -> Result<(), Refusal> {
-    // A rebinding web page reaches us under its own name.
+    // In a DNS rebinding attack, a web page reaches this node under its own host name.
     let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
     if !host.is_some_and(|host| names.knows_host(host)) {
         return Err(Refusal::HostUnknown);
     }
-    // With an absolute request target, hyper leaves a Host header that says something else.
+    // hyper keeps a `Host` header that differs from an absolute request target, so check both.
     if parts.uri.host().is_some_and(|host| !names.knows_host(host)) {
         return Err(Refusal::HostUnknown);
     }

@@ -13,10 +13,10 @@ use self::warnings::Notices;
 use crate::inbound::OwnNames;
 pub use crate::tls::{Tls, TlsError, certificate_validity};
 
-/// See the module.
+/// The host names, base URL and certificate by which clients reach this node.
 #[derive(Debug)]
 pub struct Door {
-    /// URL of the data plane, as clients reach it.
+    /// The URL of the MCP listener, as clients reach it.
     pub base_url: String,
     names: ArcSwap<OwnNames>,
     notices: Notices,
@@ -24,7 +24,6 @@ pub struct Door {
 }
 
 impl Door {
-    /// Nobody was refused yet.
     pub fn new(names: OwnNames, base_url: String, clock: Clock) -> Self {
         Self {
             base_url,

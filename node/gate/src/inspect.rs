@@ -18,20 +18,20 @@ use tollbook_state::command::{Inspected, Label, Labels, Removal};
 
 use crate::answer::refusal::Asker;
 
-/// A longer message is judged on another thread, since consensus shares this one.
+/// A larger message is inspected on another thread, because consensus shares this one.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 
-/// Without it, an agent that edits a file writes the marks back over the real values.
+/// Without this notice, an agent that edits a file writes the marks back over the real values.
 const REDACTED_NOTICE: &str = "[RESULT REDACTED] The gateway removed text from this result, so it \
     is not the original. Do not write it back over its source, and do not use a redaction mark as \
     a value.";
 
 thread_local! {
-    /// For the messages that are judged in place, which bounds its size.
+    /// Used only for messages that are inspected inline, which bounds its size.
     static READER: RefCell<ResultReader> = RefCell::default();
 }
 
-/// What a whole reply is. If it is inspected next, it is not read again.
+/// Classifies a buffered response. If the response is inspected next, it is not parsed again.
 pub(crate) fn read_reply(body: &[u8]) -> ServerMessage {
     let usual = (body.len() <= INLINE_BYTES_MAX)
         .then(|| READER.with_borrow_mut(|reader| reader.read(body).and_then(usual_response)));
@@ -40,26 +40,26 @@ pub(crate) fn read_reply(body: &[u8]) -> ServerMessage {
         .map_or_else(|| inspect(body), ServerMessage::Response)
 }
 
-/// See the module. It keeps the policy that admitted the call.
+/// Applies response rules and labels to one call's messages, under the policy that admitted it.
 #[derive(Debug)]
 pub(crate) struct Inspector {
     pub(crate) policy: Arc<Policy>,
-    /// Whose rules hold beside those of `*`.
+    /// The tool whose rules apply in addition to those of `*`.
     pub(crate) tool: Option<SmolStr>,
     pub(crate) labels: Labels,
     asker: Asker,
-    /// A withheld answer becomes a tool's result, not an error.
+    /// If true, a blocked response becomes a tool result rather than a JSON-RPC error.
     pub(crate) answers_tool: bool,
-    /// Admission adds 1 under each label, as it does for a call that asks for data.
+    /// If true, admission adds 1 to each label's counter, as it does for a call that asks for data.
     pub(crate) is_prepaid: bool,
     /// Bytes of text in the call's events so far, if a `size` rule limits them.
     event_bytes: AtomicU64,
-    /// What the next outcome will say.
+    /// The findings for the next outcome.
     found: Mutex<Inspected>,
 }
 
 impl Inspector {
-    /// None where there are no rules or labels.
+    /// Returns `None` if the policy has no rules or labels for the tool.
     pub(crate) fn new(policy: &Arc<Policy>, tool: Option<&str>, asker: Asker) -> Option<Self> {
         let inspection = policy.inspection(tool);
         let mut labels = Labels::new();
@@ -78,7 +78,7 @@ impl Inspector {
         })
     }
 
-    /// Judges a message that is not the call's response, and counts it for the outcome. Together,
+    /// Inspects a message that is not the call's response, and counts it for the outcome. Together,
     /// a call's events may have no more text than a `size` rule allows its response.
     pub(crate) async fn examine(&self, message: Bytes) -> Delivery {
         let inspection = self.policy.inspection(self.tool.as_deref());
@@ -128,8 +128,8 @@ impl Inspector {
         (delivery, labels_place)
     }
 
-    /// What the client gets in place of the message that answers its call, and what that lacks.
-    /// None: it gets that very message.
+    /// Inspects the call's response. Returns the message to send instead, or `None` to send the
+    /// original, and whether anything was redacted or blocked.
     pub(crate) async fn answer(&self, came: &Bytes) -> (Option<Vec<u8>>, Option<Removal>) {
         let (delivery, place) = self.judge(came, None).await;
         match delivery {
@@ -148,7 +148,7 @@ impl Inspector {
         }
     }
 
-    /// None where there are no labels, or the message has no result.
+    /// Adds the labels to a result. `None` if there are no labels, or the message has no result.
     fn labelled(&self, message: &[u8], place: Option<LabelsPlace>) -> Option<Vec<u8>> {
         if self.labels.is_empty() {
             return None;
@@ -161,22 +161,23 @@ impl Inspector {
         with_meta(message, LABELS_KEY, &labels)
     }
 
-    /// Notes what the answer lacks, and the commitment to what is delivered in its place.
+    /// Stores the removal for the outcome, with the commitment to the message delivered instead.
     pub(crate) fn note_removal(&self, removal: Removal, delivered: Option<[u8; 32]>) {
         let mut found = self.found.lock();
         (found.removal, found.delivered) = (Some(removal), delivered);
     }
 
-    /// The size of the labelled text that was judged and is not counted yet. The caller counts it.
+    /// Takes the size of the labelled text that was inspected but not counted. The caller counts
+    /// it.
     pub(crate) fn take_uncounted(&self) -> u64 {
         let bytes = mem::take(&mut self.found.lock().text_bytes);
         if self.labels.is_empty() { 0 } else { bytes }
     }
 
-    /// What was found since the last outcome.
+    /// Takes the findings since the last outcome.
     pub(crate) fn take_found(&self) -> Inspected {
         let mut found = mem::take(&mut *self.found.lock());
-        // An outcome that names labels gives the 1 back if its call was never sent.
+        // An outcome that names labels refunds the prepaid 1 if its call was never sent.
         if self.is_prepaid || found.text_bytes > 0 {
             found.labels.clone_from(&self.labels);
         }

@@ -18,7 +18,7 @@ use self::findings::Examiner;
 use crate::answer::refusal::Refusal;
 use crate::gate::Gate;
 
-/// Which part of a list a page is.
+/// The position of a page in a paginated list.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PageExtent {
     pub(crate) is_first: bool,
@@ -32,14 +32,14 @@ impl PageExtent {
     };
 }
 
-/// One entry of a list.
+/// One tool in a server's list.
 #[derive(Debug)]
 pub(crate) struct ListedTool {
     pub(crate) name: String,
     pub(crate) hash: [u8; 32],
     pub(crate) shape: [u8; 32],
     pub(crate) definition: ToolDefinition,
-    /// All of the above are those of a stored definition that means the same as the listed one.
+    /// True if the fields above were replaced by those of an equivalent stored definition.
     is_replaced: bool,
 }
 
@@ -55,7 +55,7 @@ impl ListedTool {
         })
     }
 
-    /// The texts and shapes of the stored definitions that it may be equal to, accepted ones first.
+    /// The texts and shapes of the stored definitions that may be equivalent, accepted ones first.
     pub(crate) fn to_compare(&self, state: &State, server: ServerId) -> Vec<(String, [u8; 32])> {
         let tool = state.tool(server, &self.name);
         let stored = tool
@@ -68,7 +68,8 @@ impl ListedTool {
             .collect()
     }
 
-    /// Becomes the stored definition that means the same, so pins keep the hashes that they have.
+    /// Replaces this tool by an equivalent stored definition, if any, so that pins keep their
+    /// hashes.
     pub(crate) fn adopt(&mut self, stored: Vec<(String, [u8; 32])>) {
         if stored.is_empty() {
             return;
@@ -95,7 +96,7 @@ impl ListedTool {
     }
 }
 
-/// What a page has that the inventory has not. It is found quickly, while the state is locked.
+/// The differences between a page and the inventory. Cheap to compute while the state is locked.
 pub(crate) struct Difference<'t> {
     listing: Listing,
     caller: Option<ListCaller>,
@@ -104,7 +105,8 @@ pub(crate) struct Difference<'t> {
 }
 
 impl<'t> Difference<'t> {
-    /// Without a grant, the list is the gateway's own.
+    /// Returns `None` if there is nothing to record. Without a grant, the list is the gateway's
+    /// own.
     pub(crate) fn of(
         state: &State,
         server: ServerId,
@@ -114,7 +116,7 @@ impl<'t> Difference<'t> {
     ) -> Option<Self> {
         let caller = grant.and_then(|grant| caller(state, server, grant));
         let names: HashSet<&str> = page.iter().map(|tool| &*tool.name).collect();
-        // Another caller may be listed the tool, so it stays for review while there is room.
+        // Another caller may still get the tool, so keep it for review while there is room.
         let new = names
             .iter()
             .filter(|name| state.tool(server, name).is_none());
@@ -155,7 +157,7 @@ impl<'t> Difference<'t> {
         })
     }
 
-    /// Looks for findings, which takes as long as compiling the schemas.
+    /// Scans the changed tools for findings, which takes as long as compiling their schemas.
     pub(crate) fn into_command(mut self) -> ToolCommand {
         self.listing.tools = self.examiner.examine_all(&self.changed);
         match self.caller {
@@ -165,7 +167,8 @@ impl<'t> Difference<'t> {
     }
 }
 
-/// Whom a list is for: a user where the server knows users by their credentials, else the grant.
+/// The caller that a list belongs to: a user if the server identifies users by their credentials,
+/// and otherwise the grant.
 fn caller(state: &State, server: ServerId, grant: GrantId) -> Option<ListCaller> {
     let grant = state
         .grant(&grant)
@@ -182,9 +185,9 @@ fn caller(state: &State, server: ServerId, grant: GrantId) -> Option<ListCaller>
     })
 }
 
-/// What a page of a list comes to.
+/// The result of comparing a page with the inventory.
 pub(crate) struct ComparedList {
-    /// What the client gets of each tool.
+    /// The entry that the client gets for each tool.
     pub(crate) entries: HashMap<String, ListEntry>,
     /// A client has found a changed tool, and the gateway's own list can tell whether it has
     /// changed for all callers.
@@ -192,7 +195,7 @@ pub(crate) struct ComparedList {
     pub(crate) tools: Vec<ListedTool>,
 }
 
-/// Whether a server knows who calls, so that its lists may differ by person.
+/// Whether a server knows which user calls, so that its lists may differ by user.
 pub(crate) fn is_personal(state: &State, server: ServerId) -> bool {
     let is_own = |one: &Reference| matches!(one, Reference::Own(_) | Reference::Exchange(_));
     let route = state
@@ -204,7 +207,7 @@ pub(crate) fn is_personal(state: &State, server: ServerId) -> bool {
             .is_some_and(|connector| connector.each_owner)
 }
 
-/// Records what has changed, and says what the grant's client gets of each tool.
+/// Records what has changed, and returns the entry that the grant's client gets for each tool.
 pub(crate) async fn compare(
     gate: &Gate,
     (server, grant): (ServerId, Option<GrantId>),
@@ -220,7 +223,7 @@ pub(crate) async fn compare(
     let (mut page, has_changed) = record(gate, (server, grant), read, extent).await?;
     gate.health.set_list_failure(server, None);
     if has_changed {
-        // Another list may have brought the same tools meanwhile, written in another way.
+        // A concurrent list may have stored the same tools in a different spelling.
         (page, _) = record(gate, (server, grant), move || page, extent).await?;
     }
     Ok(gate.replica.read(|state| {
@@ -243,7 +246,7 @@ pub(crate) async fn compare(
     }))
 }
 
-/// Compares a page with the inventory, and commits the difference. Says whether there was one.
+/// Compares a page with the inventory, and commits the difference. Returns whether there was one.
 async fn record(
     gate: &Gate,
     (server, grant): (ServerId, Option<GrantId>),
@@ -274,7 +277,7 @@ async fn record(
     }
 }
 
-/// By the definition in this very list, whatever another list has said meanwhile.
+/// The state of the definition in this list, even if another list has changed the tool meanwhile.
 fn standing<'s>(
     state: &'s State,
     server: ServerId,
@@ -287,7 +290,7 @@ fn standing<'s>(
 fn entry(state: &State, server: ServerId, tool: &ListedTool) -> ListEntry {
     let (standing, accepted) = standing(state, server, tool);
     match standing {
-        // Clients get the very text that was accepted, so a new order cannot carry a message.
+        // Send exactly the accepted text, so that reordering cannot be a covert channel.
         ToolState::Accepted if tool.is_replaced => {
             ListEntry::Instead(tool.definition.text().to_owned())
         }

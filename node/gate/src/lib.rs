@@ -1,5 +1,5 @@
-//! The gateway's data plane: evaluates and forwards MCP calls, from the client connection to the
-//! response. Independent of the data directory, the admin API and cluster membership changes.
+//! The gateway's request pipeline: evaluates and forwards MCP calls, from the client connection to
+//! the response. Independent of the data directory, the admin API and cluster membership changes.
 //!
 //! Start with `request.rs`.
 

@@ -7,40 +7,41 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-/// Bytes of an event beside its data: names of fields, an id.
+/// The allowance for an event's bytes other than its data, such as field names and an ID.
 const FRAMING: usize = 4 << 10;
 
-/// Sizes and counts.
+/// The gateway's limits on sizes and counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of one request body on the data plane.
+    /// Bytes of one MCP request body.
     pub body_bytes: usize,
-    /// Bytes of one upstream reply that is held whole (JSON replies, lists, final events).
+    /// Bytes of one buffered upstream response: JSON responses, lists and final events.
     pub reply_bytes: usize,
-    /// Bytes of one SSE event that is no answer. A larger one does not reach the client.
+    /// Bytes of one SSE event other than a response. A larger one does not reach the client.
     pub event_bytes: usize,
-    /// Bytes of a request's head: request line and headers.
+    /// Bytes of a request's line and headers.
     pub head_bytes: usize,
     /// Headers of one request.
     pub headers: usize,
-    /// Calls on their way at once, in all.
+    /// In-flight calls in total.
     pub calls: usize,
-    /// Connections of clients at once, in all.
+    /// Concurrent client connections in total.
     pub connections: usize,
     /// Connections to one upstream, busy and idle.
     pub upstream_connections: usize,
     /// Bytes of one policy document.
     pub policy_bytes: usize,
-    /// Refusals (denied, malformed) of one grant that are evaluated and recorded in a second.
+    /// Rejected requests (denied or malformed) per grant and second that are evaluated and
+    /// recorded.
     pub refusals_per_second: u32,
-    /// How many refusals may come at once before that rate holds.
+    /// The burst of rejected requests that is allowed before that rate applies.
     pub refusals_burst: u32,
     /// Sources of failed authentications that are told apart within a second.
     pub sources: usize,
-    /// Decisions made again because a revision changed under the call.
+    /// How often a call may be evaluated if its grant, policy or server keeps changing.
     pub decisions: u32,
-    /// Free bytes on the data directory's disk below which no intent is taken. `None`: the smaller
-    /// of 5 % and 1 GiB.
+    /// Free bytes on the data directory's disk below which no intent is accepted. `None`: the
+    /// smaller of 5 % and 1 GiB.
     pub disk_reserve: Option<u64>,
 }
 
@@ -65,29 +66,29 @@ impl Default for Limits {
     }
 }
 
-/// How long each wait may last.
+/// The gateway's timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadlines {
     /// From proposing the intent to the first byte sent upstream.
     pub admit: Duration,
-    /// From sending to the end of the upstream's reply. A report of progress starts it again.
+    /// From sending a call to the end of its response. A progress notification restarts it.
     pub call: Duration,
-    /// The same, whatever progress is reported. Where it is less than `call`, that holds.
+    /// The same, regardless of progress. If it is less than `call`, then `call` applies.
     pub call_max: Duration,
     /// For the outcome to be on a quorum before the result is released.
     pub outcome: Duration,
-    /// Beyond the longest that a call may take: then an open intent is closed as `unknown`.
+    /// Added to the longest call duration. After that, an open intent is closed as `unknown`.
     pub settle: Duration,
-    /// At an orderly stop: for calls on their way.
+    /// For in-flight calls to finish during a graceful shutdown.
     pub drain: Duration,
-    /// For a client to send a request's head, counted from when the connection is ready for one:
-    /// so this is also how long an idle connection is kept.
+    /// For a client to send the request headers, counted from when the connection is ready for
+    /// them. This is therefore also the idle timeout of a connection.
     pub head: Duration,
-    /// For a client to send a request's body, and to take the end of a streamed reply.
+    /// For a client to send a request's body, and to read the end of a streamed response.
     pub body: Duration,
     /// For a connection to an upstream, TLS included.
     pub connect: Duration,
-    /// Between two of the gate's own lists of a server that is in use.
+    /// The interval at which the gateway polls the tool list of a server that is in use.
     pub tools: Duration,
 }
 
@@ -110,20 +111,20 @@ impl SharedDeadlines {
 }
 
 impl Deadlines {
-    /// After which no call is still on its way.
+    /// The longest time that a call can be in flight.
     pub fn longest_call(&self) -> Duration {
         self.call.max(self.call_max)
     }
 }
 
 impl Limits {
-    /// The free bytes below which calls are refused, on a disk of `total` bytes.
+    /// The free bytes below which calls are rejected, on a disk of `total` bytes.
     pub fn reserve_of(&self, total: u64) -> u64 {
         self.disk_reserve
             .unwrap_or_else(|| (total / 20).min(1 << 30))
     }
 
-    /// Bytes of one event of a stream that may answer a call: the answer, and what frames it.
+    /// The size limit for an event that may be a call's response, including its framing.
     pub(crate) fn answer_event_bytes(&self) -> usize {
         self.reply_bytes
             .max(self.event_bytes)

@@ -1,4 +1,4 @@
-//! The data plane listener: a custom accept loop with timeouts, on top of hyper's HTTP/1.1.
+//! The MCP listener: a custom accept loop with timeouts, on top of hyper's HTTP/1.1.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -47,11 +47,10 @@ use crate::tls::{certificate_fault, client_certificate};
 /// First byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
-/// Connections that the system holds for a listener until they are accepted. Beyond it a client's
-/// connection waits a whole second for its next try.
+/// The listen backlog. When it is full, a client waits a whole second before it retries.
 const BACKLOG: u32 = 4096;
 
-/// A listener on the first address that can be had. tokio's own has room for 128 connections.
+/// Binds the first address that works. tokio's own `bind` has a backlog of only 128 connections.
 pub async fn bind(address: &str) -> std::io::Result<TcpListener> {
     let mut failed = std::io::ErrorKind::NotFound.into();
     for address in tokio::net::lookup_host(address).await? {
@@ -73,21 +72,21 @@ pub async fn bind(address: &str) -> std::io::Result<TcpListener> {
     Err(failed)
 }
 
-/// Bytes of a body above which a call does not run on the thread of its connection.
+/// The body size above which a call does not run on the thread of its connection.
 const SHORT_BODY_BYTES: u64 = 16 << 10;
 
-/// Which connections are served on the lane's thread: it does the least for each call. With more of
-/// them other cores do better, if there are any.
+/// How connections are distributed over threads. The [`Lane`] thread has the lowest cost per call,
+/// but with more connections the other cores do better, if there are any.
 #[derive(Debug)]
 pub struct Spread {
-    /// So many stay.
+    /// How many connections stay on that thread.
     pub stay: usize,
-    /// Where the others go.
+    /// The runtime for all other connections.
     pub elsewhere: Handle,
 }
 
-/// Accepts connections until the node stops. Each connection is a task of the node.
-/// `people`: it is the people's listener.
+/// Accepts connections until the node stops. Each connection is a task of the node. `people` is set
+/// for the SSO listener.
 pub async fn run(
     gate: Arc<Gate>,
     listener: std::net::TcpListener,
@@ -113,7 +112,7 @@ pub async fn run(
     {
         places.take(&gate, stream, peer.ip());
     }
-    // Who has connected by now is told, too: with the listener the connection would just break.
+    // Serve the connections in the backlog too. Closing the listener would just break them.
     let Ok(listener) = listener.into_std() else {
         return;
     };
@@ -125,11 +124,11 @@ pub async fn run(
     }
 }
 
-/// Room for connections.
+/// The limits on concurrent connections.
 struct ConnectionSlots {
-    /// On any thread.
+    /// Slots for connections on any thread.
     free: Arc<Semaphore>,
-    /// On this one.
+    /// Slots for connections on this thread.
     stay: Arc<Semaphore>,
     elsewhere: Handle,
     people: Option<Arc<PeopleDoor>>,
@@ -177,7 +176,7 @@ async fn serve(
     let Some(tls) = &gate.door.tls() else {
         return speak(gate, stream, Some(source), None, people).await;
     };
-    // A client has as long to shake hands as it has for a head.
+    // The TLS handshake has the same timeout as the request headers.
     let handshake = shake_hands(&gate, tls, stream, people.is_some());
     match tokio::time::timeout(gate.deadlines().head, handshake).await {
         Ok(Ok(Some(stream))) => {
@@ -195,7 +194,7 @@ async fn serve(
     }
 }
 
-/// The encrypted stream. None: the client does not know that it needs one, and was told.
+/// Performs the TLS handshake. `None` if the client sent plain HTTP, and got an error response.
 async fn shake_hands(
     gate: &Gate,
     tls: &Tls,
@@ -219,7 +218,7 @@ async fn shake_hands(
     Ok(None)
 }
 
-/// Serves HTTP on a connection. Without a source it is a peer's, which passes a request on.
+/// Serves HTTP on a connection. Without a `source`, it is from a peer that forwards a request.
 pub(crate) async fn speak<S>(
     gate: Arc<Gate>,
     stream: S,
@@ -281,7 +280,7 @@ pub(crate) async fn speak<S>(
     }
 }
 
-/// Takes requests that peers pass on.
+/// The handler for requests that peers forward.
 pub fn peers(gate: Arc<Gate>) -> ConnectHook {
     Arc::new(move |_from, channel| {
         let gate = Arc::clone(&gate);
@@ -297,7 +296,7 @@ async fn answer(
     source: Option<IpAddr>,
 ) -> Response<AnswerBody> {
     let path = RequestPath::parse(request.uri().path());
-    // Whoever spreads clients over nodes has no token, and often no name for this one either.
+    // A load balancer has no token, and often uses no allowed host name either.
     if path == RequestPath::Ready && source.is_some() {
         return ready(gate, request.method()).into();
     }
@@ -343,7 +342,7 @@ async fn answer(
     response
 }
 
-/// Whether new clients should come here. The reasons are for the operator, on the other port.
+/// The readiness response. The reasons are shown only to operators, on the admin listener.
 fn ready(gate: &Gate, method: &Method) -> Reply {
     let mut reply = if ![Method::GET, Method::HEAD].contains(method) {
         Reply::text(StatusCode::METHOD_NOT_ALLOWED, "Use GET.")
@@ -373,7 +372,7 @@ async fn keys(gate: &Gate, method: Method) -> Reply {
     reply
 }
 
-/// Takes a request through the steps of a call.
+/// Runs a request through the pipeline.
 async fn begin(gate: Arc<Gate>, mut inbound: Inbound) -> Response<AnswerBody> {
     let place = match gate.take_place() {
         Ok(place) => place,
@@ -390,7 +389,7 @@ async fn begin(gate: Arc<Gate>, mut inbound: Inbound) -> Response<AnswerBody> {
         request::handle(&of_call, inbound, answer).await;
         drop(place);
     });
-    // The call ended without an answer: a bug of ours, and it may have run.
+    // The call ended without a response, which is a bug. It may have run.
     let fallback = || Refusal::Unsettled.reply(&Asker::UNREAD).into();
     let response = if is_short {
         carry(&gate.tasks, call, pending).await
@@ -401,8 +400,8 @@ async fn begin(gate: Arc<Gate>, mut inbound: Inbound) -> Response<AnswerBody> {
     response.unwrap_or_else(fallback)
 }
 
-/// Whether the call holds up nobody, as far as its length says. All who share a thread would wait
-/// for a long one, and heartbeats with them.
+/// Whether the body is small enough not to delay other tasks. A large one would block everything on
+/// the thread, including heartbeats.
 fn is_short(inbound: &Inbound) -> bool {
     let length = inbound.headers.get(CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());

@@ -12,7 +12,7 @@ use crate::grants;
 use crate::record::refusals;
 use crate::{aggregate, outage_check, tool_poll};
 
-/// Begins all of them.
+/// Spawns all background tasks.
 pub fn begin(gate: &Arc<Gate>, background: &TaskTracker) {
     background.spawn(compile_policies(Arc::clone(gate)));
     background.spawn(count_refusals(Arc::clone(gate)));
@@ -27,7 +27,7 @@ async fn compile_policies(gate: Arc<Gate>) {
     let mut changes = gate.replica.changes();
     loop {
         changes.mark_unchanged();
-        // What does not compile denies its calls, and was logged.
+        // A policy that does not compile denies its calls, and has already been logged.
         drop(gate.policies.compile_all().await);
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
@@ -36,7 +36,7 @@ async fn compile_policies(gate: Arc<Gate>) {
     }
 }
 
-/// Commits counted refusals once a second.
+/// Commits the counts of rejected requests once a second.
 async fn count_refusals(gate: Arc<Gate>) {
     loop {
         if gate
@@ -56,7 +56,7 @@ async fn check_outages(gate: Arc<Gate>) {
     }
 }
 
-/// Ends programs that nobody uses, or whose grant is over.
+/// Stops the stdio servers that are idle, or whose grant is no longer active.
 async fn end_programs(gate: Arc<Gate>) {
     loop {
         if gate.health.stops_within(stdio::IDLE_CHECK_EVERY).await {

@@ -16,15 +16,15 @@ use tollbook_state::command::{Removal, ServerId, Status};
 
 use crate::answer::refusal::Refusal;
 
-/// Seconds; from a cached answer to the call deadline.
+/// In seconds, from a cached response up to the call timeout.
 const BUCKETS: [f64; 12] = [
     0.000_5, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0, 10.0, 300.0,
 ];
-/// Seconds, for the times that servers take.
+/// In seconds, for upstream response times.
 const SERVER_BUCKETS: [f64; 12] = [
     0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0, 300.0,
 ];
-/// Servers that have their own label.
+/// The most servers that have their own label.
 const LABELLED_SERVERS_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -37,7 +37,7 @@ struct StatusLabel {
     status: &'static str,
 }
 
-/// Everything that is counted.
+/// The gateway's counters and histograms.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     refusals: Family<Reason, Counter>,
@@ -48,9 +48,9 @@ pub(crate) struct Metrics {
     withheld: Counter,
     servers: RwLock<BTreeMap<ServerId, ServerMetrics>>,
     other_servers: ServerMetrics,
-    /// Connections refused at the limit.
+    /// Connections closed at `limits.connections`.
     pub(crate) connections_refused: Counter,
-    /// Traced calls that wait to be sent; none if traces are off.
+    /// The queue of traced calls. `None` if tracing is off.
     pub(crate) traces: Option<TraceQueue>,
 }
 
@@ -81,7 +81,6 @@ impl ServerMetrics {
 }
 
 impl Metrics {
-    /// All at zero.
     pub(crate) fn new(traces: Option<TraceQueue>) -> Self {
         Self {
             traces,
@@ -112,7 +111,7 @@ impl Metrics {
         )
     }
 
-    /// Counts a refusal.
+    /// Counts a rejected request.
     pub(crate) fn refused(&self, refusal: &Refusal) {
         self.refusals
             .get_or_create(&Reason {
@@ -126,13 +125,13 @@ impl Metrics {
         self.of_server(server, |server| server.denied.inc());
     }
 
-    /// Counts an intent that is on a quorum, `micros` after the request's head.
+    /// Counts an intent that was committed `micros` after the request headers arrived.
     pub(crate) fn admitted(&self, server: ServerId, micros: u64) {
         self.admit_seconds.observe(seconds(micros));
         self.of_server(server, |server| server.allowed.inc());
     }
 
-    /// Counts an answer that its client does not get whole.
+    /// Counts a redacted or blocked response.
     pub(crate) fn removed(&self, removal: Removal) {
         match removal {
             Removal::Redacted => self.redacted.inc(),
@@ -153,7 +152,7 @@ impl Metrics {
         });
     }
 
-    /// A server has its series from its first scrape on, so that its first error is an increase.
+    /// A server's series exist from its first scrape, so that its first error is an increase.
     pub(crate) fn scrape(&self, state: &State, scrape: &mut Scrape) {
         scrape.add(&table::REFUSALS, &[], self.refusals.clone());
         scrape.add(&table::OUTCOMES, &[], self.outcomes.clone());

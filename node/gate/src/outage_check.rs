@@ -19,7 +19,7 @@ use crate::inventory::is_personal;
 use crate::outages::{NO_CREDENTIAL, ServerOutage};
 
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// After it, callers go on with the result of the previous check.
+/// After this timeout, callers continue with the result of the previous check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 const NO_KEY: &str = "a key that its calls need cannot be created or decrypted; see `tollbook seal \
                       status`";
@@ -100,7 +100,7 @@ fn check_server(gate: &Gate, server: &Server, grant: GrantId) -> Option<ServerOu
     Some(ServerOutage::new("no_token", bearer.err()?.to_string()))
 }
 
-/// None if the cause is the server, the network or the client, or if it passes by itself.
+/// `None` if the cause is the server, the network or the client, or if it is transient.
 fn outage_of(error: &NotSent) -> Option<ServerOutage> {
     let (reason, cause): (_, &dyn std::error::Error) = match error {
         NotSent::Secret(cause) | NotSent::Program(ProgramFailure::Credential(cause)) => {
@@ -162,7 +162,7 @@ pub(crate) fn note_rejected(gate: &Gate, grant: &Grant, refusal: &Refusal) {
     } else if matches!(refusal, Refusal::NoPayloadKey | Refusal::NoSigningKey) {
         Some((NO_KEY.to_owned(), None))
     } else if *refusal == Refusal::NoCredential {
-        // The check finds a missing shared credential, and a user's own one is no outage.
+        // `check` finds a missing shared credential. A user's own one is not an outage.
         None
     } else {
         return;

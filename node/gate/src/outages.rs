@@ -12,7 +12,7 @@ use tollbook_upstream::clock::Moment;
 
 use crate::grants::Grant;
 
-/// So many failed requests in a row are an outage, until the last one is so old.
+/// This many consecutive failures are an outage, until the last is `FAILURE_AGE_MAX` old.
 const FAILURES_MIN: u32 = 3;
 const FAILURE_AGE_MAX: Duration = Duration::from_mins(10);
 const REPORTED_MAX: usize = 200;
@@ -21,7 +21,7 @@ pub(crate) const NO_CREDENTIAL: &str = "no_credential";
 /// Why a server cannot be called.
 #[derive(Clone, Debug)]
 pub struct ServerOutage {
-    /// A word for metrics and records.
+    /// The label for metrics and records.
     pub reason: &'static str,
     /// The cause and its remedy, for operators. It has no secret.
     pub message: String,
@@ -34,7 +34,7 @@ impl ServerOutage {
     }
 }
 
-/// Each map has at most one entry for each server.
+/// The current outages. Each map has at most one entry for each server.
 #[derive(Debug, Default)]
 pub(crate) struct Outages {
     /// The result of the last check, which needs no request.

@@ -19,10 +19,10 @@ const HEADER_BYTES: usize = 5;
 const TAG_BYTES: usize = 16;
 /// A record shows the ciphertext's length, which must not tell `true` from `false`.
 const PADDED_TO: usize = 32;
-/// Ends the plaintext. Zeros follow.
+/// Marks the end of the plaintext, before the zero padding.
 const END: u8 = 0x80;
 
-/// Provides the payload secret, which the credential store keeps.
+/// Provides the payload secret from the credential store.
 pub trait PayloadSecrets: fmt::Debug + Send + Sync {
     /// The secret of this generation; none if this node cannot decrypt it.
     fn secret(&self, generation: u32) -> Option<PayloadSecret>;
@@ -34,9 +34,9 @@ pub trait PayloadSecrets: fmt::Debug + Send + Sync {
 /// One generation of the cluster's payload secret.
 #[derive(Clone)]
 pub struct PayloadSecret {
-    /// 1, 2, 3, …
+    /// Counts from 1.
     pub generation: u32,
-    /// Random.
+    /// A random key.
     pub key: Zeroizing<[u8; 32]>,
 }
 
@@ -80,7 +80,8 @@ impl PayloadCipher {
         Some((key, Nonce::assume_unique_for_key([0; NONCE_LEN])))
     }
 
-    /// `commitment` must be the one to `plaintext`. None if that is too long for the cipher.
+    /// `commitment` must be the commitment to `plaintext`. `None` if that is too long for the
+    /// cipher.
     pub fn encrypt(
         &self,
         path: &str,

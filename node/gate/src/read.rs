@@ -24,7 +24,7 @@ use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::last_event;
 use crate::sessions::session::Session;
 
-/// How the names of notifications begin.
+/// The prefix of notification methods.
 const NOTIFICATIONS: &str = "notifications/";
 
 const LEGACY: Wire = Wire {
@@ -32,39 +32,38 @@ const LEGACY: Wire = Wire {
     version: None,
 };
 
-/// What one request holds.
+/// The parsed content of one request.
 #[derive(Debug)]
 pub(crate) enum Received {
-    /// Messages that are carried out together or not at all.
+    /// Messages that are run together or not at all.
     Batch(Vec<Call>),
     /// One message.
     Call(Box<Call>),
 }
 
-/// Who hears of something that was not asked for.
+/// The client that receives a server-initiated notification.
 #[derive(Debug)]
 pub(crate) struct Listener<'a> {
-    /// Of the request that is answered meanwhile.
+    /// The ID of the request whose stream carries the notification.
     pub(crate) id: Option<&'a Id>,
     pub(crate) era: Era,
     pub(crate) session: Option<&'a Session>,
-    /// What its client calls itself.
+    /// The client's self-reported name.
     pub(crate) client: Option<&'a HeaderValue>,
-    /// The address that its connection came from.
+    /// The source address of the client's connection.
     pub(crate) from: Option<IpAddr>,
 }
 
-/// A message that was refused before it was a [`Call`].
+/// A message that was rejected before it became a [`Call`].
 #[derive(Debug)]
 pub(crate) struct Unread {
-    /// Why.
     pub(crate) refusal: Refusal,
-    /// None: nothing of the message was read.
+    /// `None` if nothing of the message was parsed.
     asker: Option<Asker>,
 }
 
 impl Unread {
-    /// What the client gets. Whom it is for may be known from what else there is of the request.
+    /// Counts the rejection and builds the response. May read the rest of the body to find its ID.
     pub(crate) async fn reply(&self, gate: &Gate, grant: &Grant, inbound: &mut Inbound) -> Reply {
         gate.note_refusal(grant, &self.refusal);
         match &self.asker {
@@ -87,7 +86,7 @@ impl From<Refusal> for Unread {
     }
 }
 
-/// Reads what a request holds, in full, and checks all that needs no policy.
+/// Reads a whole request, and runs all checks that need no policy.
 pub(crate) async fn read(
     gate: &Gate,
     grant: &Grant,
@@ -112,7 +111,7 @@ pub(crate) async fn read(
     let messages = gate.readers.with_reader(|reader| reader.split(body.into()));
     let malformed = |refused| malformed(refused, inbound.era());
     let calls = messages.map_err(malformed)?.into_iter();
-    // One answer cannot name all of a batch.
+    // One error response cannot carry the IDs of a whole batch.
     let all = |unread: Unread| Unread {
         asker: Some(Asker::UNREAD),
         ..unread
@@ -126,7 +125,8 @@ pub(crate) async fn read(
     Ok(Received::Batch(calls))
 }
 
-/// A response answers a request that a node has let through, or it is a way out unrecorded.
+/// Rejects a response unless a node forwarded the matching server request. Otherwise responses
+/// would be an unrecorded outbound channel.
 async fn check_asked(gate: &Gate, grant: &Grant, call: &Call) -> Result<(), Unread> {
     let Some(MessageHead::Response { id }) = call.message().map(Message::head) else {
         return Ok(());
@@ -144,8 +144,8 @@ async fn check_asked(gate: &Gate, grant: &Grant, call: &Call) -> Result<(), Unre
     })
 }
 
-/// The `tasks/get` that a server's notification of a task saves a client, to be judged and
-/// recorded as if it had been sent.
+/// Builds the `tasks/get` call that a task notification replaces, so that it can be evaluated and
+/// recorded as if the client had sent it.
 pub(crate) fn for_task(gate: &Gate, to: &Listener<'_>, task: &str) -> Option<Call> {
     let id = to.id.map_or("0", Id::token);
     let task = serde_json::Value::from(task);
@@ -169,7 +169,7 @@ pub(crate) fn for_task(gate: &Gate, to: &Listener<'_>, task: &str) -> Option<Cal
     Some(Call::new(content, CallKind::Judged, wire, sender))
 }
 
-/// What a request says besides its body.
+/// The metadata of a request, without its body.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestFacts<'a> {
     pub(crate) headers: &'a HeaderMap,
@@ -257,7 +257,7 @@ fn parse(
     Ok(Call::new(content, kind, wire, sender))
 }
 
-/// A DELETE or GET: both are of the legacy era.
+/// Builds the call for a DELETE or GET, which exist only in the legacy era.
 fn without_body(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Result<Call, Unread> {
     let version = inbound.header(&PROTOCOL_VERSION).and_then(Version::of);
     if version.is_some_and(|version| version.era().mirrors_headers()) {
@@ -282,7 +282,7 @@ pub(crate) fn bodiless(
             let last = facts.headers.get(LAST_EVENT_ID);
             let last = session.as_ref().and_then(|s| last_event(grant.id, s, last));
             let rest_of = last.and_then(|last| gate.sessions.owed.after(&last));
-            // What the server still owes for an admitted call: nothing new is asked.
+            // Resuming an admitted call requests nothing new, so it needs no decision.
             let kind = rest_of
                 .as_ref()
                 .map_or(CallKind::Listen, |_| CallKind::Passing);
@@ -304,7 +304,8 @@ fn malformed(refused: tollbook_mcp::RefusedBody, era: Era) -> Unread {
     }
 }
 
-/// Whether a body is a batch that may be one. Elsewhere it is refused as what is no message.
+/// Whether the body is a batch and the session's version allows batches. If not, an array is
+/// rejected as a malformed message.
 fn may_batch(gate: &Gate, grant: &Grant, inbound: &Inbound, body: &[u8]) -> bool {
     body.trim_ascii_start().starts_with(b"[")
         && session_of(gate, grant, inbound, LEGACY).is_ok_and(|session| {
@@ -324,7 +325,7 @@ fn kind_of(message: &Message) -> CallKind {
         (_, true) if method == LISTEN => CallKind::Listen,
         (MethodVerdict::Pass, true) if !method.starts_with(NOTIFICATIONS) => CallKind::Passing,
         (MethodVerdict::Pass, false) if method.starts_with(NOTIFICATIONS) => CallKind::Passing,
-        // An unknown notification would be an unrecorded way out.
+        // An unknown notification would be an unrecorded outbound channel.
         (_, false) => CallKind::Dropped,
         (_, true) => CallKind::Judged,
     }
@@ -338,8 +339,8 @@ fn collect(headers: &HeaderMap) -> Headers<'_> {
     )
 }
 
-/// What of the client's headers the server is told. In the legacy era nobody has compared the
-/// mirroring ones with the body, so they stay here.
+/// The client's headers that are forwarded to the server. In the legacy era, headers that mirror
+/// the body have not been compared with it, so they are removed.
 fn forwardable(inbound: &HeaderMap, grant: &Grant, wire: Wire) -> Result<HeaderMap, Refusal> {
     let headers = headers::forwarded(inbound, grant.upstream.passed());
     let mut headers = headers.map_err(|repeated| {

@@ -6,10 +6,10 @@ use tollbook_mcp::{Message, MessageLimits, Parser, Reader};
 
 use crate::limits::Limits;
 
-/// Readers that are kept for the next message; each has scratch memory worth keeping.
+/// The most idle readers in the pool, each of which retains its scratch memory.
 const READERS_MAX: usize = 64;
 
-/// Readers for messages, one a message at a time.
+/// A pool of readers, each of which parses one message at a time.
 #[derive(Debug)]
 pub(crate) struct Readers {
     limits: MessageLimits,
@@ -18,7 +18,7 @@ pub(crate) struct Readers {
 }
 
 impl Readers {
-    /// Readers for bodies of clients and replies of servers, within `limits`.
+    /// Creates a pool for client requests and server responses, within `limits`.
     pub(crate) fn new(limits: &Limits) -> Self {
         let mut message = MessageLimits::DEFAULT;
         message.json.document_bytes = limits.body_bytes;
@@ -29,7 +29,7 @@ impl Readers {
         }
     }
 
-    /// Lends a parser for a server's reply.
+    /// Lends a parser for a server's response.
     pub(crate) fn with_parser<T>(&self, work: impl FnOnce(&mut Parser) -> T) -> T {
         let mut limits = self.limits.json;
         limits.document_bytes = self.reply_bytes;
@@ -49,7 +49,7 @@ impl Readers {
         result
     }
 
-    /// Takes a message's memory over for the next one, and gives its bytes back.
+    /// Reuses a message's scratch memory for the next one, and returns the message's bytes.
     pub(crate) fn recycle(&self, message: Message) -> Vec<u8> {
         let mut free = self.free.lock();
         match free.last_mut() {

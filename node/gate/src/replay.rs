@@ -15,7 +15,7 @@ use tollbook_state::command::{Micros, ServerId};
 
 use self::limits::{Recount, Room};
 
-/// What a rehearsal reads of an intent or an outcome.
+/// The fields of an intent or an outcome that a replay reads.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 #[expect(missing_docs, reason = "FORMAT.md has the fields")]
@@ -61,12 +61,12 @@ struct RecordedCharge {
 }
 
 impl RecordedCall {
-    /// Whether it is a call of a tool that was judged by the policy of this name.
+    /// Whether this is a tool call that was evaluated by the policy `name`.
     pub fn is_under(&self, name: &str) -> bool {
         self.tool.is_some() && self.names_policy(name)
     }
 
-    /// The same for a call of any method.
+    /// Whether this call, of any method, was evaluated by the policy `name`.
     pub fn names_policy(&self, name: &str) -> bool {
         self.policy
             .as_ref()
@@ -83,24 +83,24 @@ impl RecordedCall {
     }
 }
 
-/// What a draft does with a call.
+/// A draft policy's decision on a recorded call.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DraftVerdict {
-    /// It passes.
+    /// The draft allows the call.
     Passes,
     /// This rule denies it.
     Denied(String),
-    /// It cannot be said, for this reason.
+    /// The replay is inconclusive, for this reason.
     Unknown(&'static str),
 }
 
-/// One draft, and what the calls so far have used of its limits.
+/// Replays calls against one draft, and tracks their use of its rate limits and quotas.
 #[derive(Debug)]
 pub struct Rehearser<'p> {
     draft: &'p Policy,
     replica: Replica,
     recount: Recount<'p>,
-    /// By the hash of a definition; none if it cannot be used.
+    /// Compiled schemas by definition hash. `None` if the schema cannot be used.
     schemas: HashMap<String, Option<Schema>>,
 }
 
@@ -115,7 +115,7 @@ impl<'p> Rehearser<'p> {
         }
     }
 
-    /// From when on calls must be judged so that the counters are right at `since`.
+    /// The time from which calls must be replayed for the counters to be correct at `since`.
     pub fn begins(&self, since: Micros) -> Micros {
         self.recount.begins(since)
     }
@@ -125,7 +125,7 @@ impl<'p> Rehearser<'p> {
         self.recount.observe(record);
     }
 
-    /// Judges the next call. `kept` are its arguments, if they open its commitment.
+    /// Evaluates the next call. `kept` has its arguments, if they match its commitment.
     pub fn judge(&mut self, call: &RecordedCall, kept: Option<String>) -> DraftVerdict {
         let (draft, tool) = (self.draft, call.tool.as_deref().unwrap_or_default());
         if let Some(rule) = call.rule.as_ref().filter(|rule| rule.starts_with("/pin/")) {

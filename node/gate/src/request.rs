@@ -22,7 +22,7 @@ use crate::read::{self, Received};
 use crate::record::ledger::{Admitted, Reserved, Unadmitted};
 use crate::{forward, session_routing};
 
-/// Answers one request. Every way out is a reply that says why.
+/// Handles one request. Every exit path sends a response that gives its reason.
 pub(crate) async fn handle(gate: &Arc<Gate>, mut inbound: Inbound, mut answer: Answer) {
     let grant = match enter::authenticate(gate, &mut inbound, &mut answer).await {
         Ok(grant) => grant,
@@ -39,7 +39,7 @@ pub(crate) async fn handle(gate: &Arc<Gate>, mut inbound: Inbound, mut answer: A
         Ok(Received::Batch(calls)) => batch::respond(gate, &grant, calls, &mut answer).await,
         Err(unread) => Box::pin(unread.reply(gate, &grant, &mut inbound)).await,
     };
-    // A client that takes nothing frees its place; how its call ended is on record.
+    // The timeout frees the slot of a stalled client. The call's outcome is already recorded.
     drop(tokio::time::timeout(gate.deadlines().body, answer.finish(reply)).await);
 }
 
@@ -56,7 +56,7 @@ async fn carry_out(
         }
         CallKind::List => Box::pin(list::carry_out(gate, grant, call)).await,
         CallKind::Passing => {
-            // Reading the body took its time: who asks, and where it goes, as of now.
+            // Reading the body took time, so reload the grant and its server.
             let grant = grants::refresh(&gate.replica, grant)?;
             gate.health.check_quorum()?;
             Box::pin(forward::pass(gate, &grant, call, answer)).await
@@ -65,7 +65,7 @@ async fn carry_out(
     }
 }
 
-/// All that must hold before the server hears of any of these calls: one proof for each.
+/// Runs all checks that must pass before any of the calls is sent. Returns one proof for each.
 async fn admit(
     gate: &Arc<Gate>,
     grant: &Grant,
@@ -73,7 +73,7 @@ async fn admit(
 ) -> Result<(Grant, Vec<Admitted>), Unadmitted> {
     gate.health.check_writable()?;
     let mut admit_by = gate.clock.moment().after(gate.deadlines().admit);
-    // Again where what it was decided under has changed since.
+    // Evaluate again if the grant, policy or server has changed meanwhile.
     for _ in 0..gate.limits.decisions {
         let grant = grants::refresh(&gate.replica, grant)?;
         let mut decided = gate.policies.decide(&grant, calls).await?;
@@ -106,7 +106,7 @@ async fn run(
     if call.kind() == CallKind::Listen {
         let opened = forward::open(gate, grant, admitted.send_by(), call, answer);
         let mut opened = Box::pin(opened).await;
-        // That it opened is its outcome: it may last for days.
+        // A stream may last for days, so its outcome is that it opened.
         let recorded = ledger.record_outcome(grant, admitted, &mut opened.outcome);
         recorded.await?;
         return Box::pin(opened.follow(answer)).await;

@@ -30,7 +30,7 @@ use crate::inventory::{Difference, ListedTool, PageExtent};
 const START: Micros = Micros(1_767_225_600_000_000);
 const ACTOR: &str = "story";
 
-/// See the module. Servers, grants and policies go by their names.
+/// An in-memory gateway for scenarios. Servers, grants and policies are identified by name.
 #[derive(Debug)]
 pub struct Stage {
     state: State,
@@ -39,10 +39,10 @@ pub struct Stage {
     now: Micros,
 }
 
-/// What became of a call.
+/// The result of a call in a scenario.
 #[derive(Debug)]
 pub enum Played {
-    /// It ran. A redaction is the message `{"result": …}`.
+    /// The call ran. A redaction is the message `{"result": …}`.
     Allowed(Delivery),
     /// A rule denied it.
     Denied(Denial),
@@ -50,14 +50,14 @@ pub enum Played {
     Unauthorised,
 }
 
-/// What became of a step that is no call.
+/// The result of a step that is not a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It counts.
+    /// The step took effect.
     Done,
-    /// What it is about is void, over, or unknown.
+    /// The step's target is void, expired or unknown.
     Void,
-    /// This person may not do it.
+    /// This user may not perform the step.
     NotAllowed,
 }
 
@@ -139,7 +139,7 @@ impl Stage {
         }
     }
 
-    /// Lets time pass.
+    /// Advances the clock.
     pub fn wait(&mut self, time: Duration) {
         self.now.0 = self
             .now
@@ -147,7 +147,7 @@ impl Stage {
             .saturating_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     }
 
-    /// Puts a policy in force.
+    /// Applies a policy.
     pub fn apply(&mut self, name: &str, policy: Arc<Policy>) -> Effect {
         let put = policy_put(ACTOR, name, "", &policy);
         self.policies.insert(name.to_owned(), policy);
@@ -192,7 +192,6 @@ impl Stage {
         }))
     }
 
-    /// Revokes a grant.
     pub fn revoke(&mut self, name: &str) -> Effect {
         self.change(Command::GrantRevoke {
             actor: ACTOR.into(),
@@ -201,7 +200,7 @@ impl Stage {
         })
     }
 
-    /// A server lists these tools, which are all that it has.
+    /// Records `tools` as the complete tool list of a server.
     pub fn list(&mut self, server: &str, tools: Value<'_>) -> Effect {
         let server = ServerId(id_of(server));
         let mut page: Vec<_> = tools
@@ -248,7 +247,7 @@ impl Stage {
         })
     }
 
-    /// A person reviews an owner, or a grant that has none.
+    /// Resets a label counter of an owner, or of a grant that has no owner.
     pub fn review(&mut self, owner: &str, label: &str, person: &str) -> Effect {
         let Some(account) = self.state.account_named(owner) else {
             return Effect::Void;
@@ -261,7 +260,8 @@ impl Stage {
         })
     }
 
-    /// Makes a call that the server answers with `result`. None: the gate has no room for it.
+    /// Makes a call to which the server responds with `result`. `None` if the call cannot be made,
+    /// such as at a system limit.
     pub fn call(
         &mut self,
         grant: &str,
@@ -279,7 +279,7 @@ impl Stage {
             compiled: accepted.and_then(|one| Some(Arc::new(CompiledTool::new(one.text.clone()?)))),
         };
         let mut ruled = Ruled::of_tool(&policy, tool, arguments, &pinned);
-        // A scenario keeps no records, and shows what the agent is told.
+        // A scenario stores no records, so use the message that the agent is told.
         if let Some(message) = ruled.unrecorded_message.take() {
             ruled.controls().message = Some(message);
         }
@@ -352,7 +352,7 @@ impl Stage {
     }
 }
 
-/// Nobody looks at the arguments here, so they are not kept.
+/// No approver reads the arguments in a scenario, so they are not stored.
 fn exact(arguments: Option<Value<'_>>) -> Option<ExactCall> {
     let member = arguments.map(|all| format!(r#""arguments":{}"#, all.raw()));
     let params = parse(

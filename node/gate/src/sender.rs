@@ -22,7 +22,7 @@ pub(crate) use self::certificate::ClientCertificate;
 pub use self::certificate::canonical_identity;
 pub use self::fault::SenderFault;
 
-/// What a node tells the peer that it passes a request to. Only a peer's connection is believed.
+/// Headers that describe the sender of a forwarded request. Trusted only on a peer's connection.
 const PASSED_FROM: HeaderName = HeaderName::from_static("tollbook-passed-from");
 const PASSED_KEYS: HeaderName = HeaderName::from_static("tollbook-passed-keys");
 
@@ -34,14 +34,14 @@ pub const DPOP: HeaderName = HeaderName::from_static("dpop");
 pub struct VerifiedProof {
     /// The thumbprint of its key.
     pub key: String,
-    /// What must be committed before the request goes on.
+    /// The value that must be committed before the request proceeds, to prevent a replay.
     pub used: UsedProof,
 }
 
 /// The sender of one request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RequestSender {
-    /// None if a trusted proxy gave one that cannot be read.
+    /// `None` if a trusted proxy sent an address that cannot be parsed.
     pub(crate) address: Option<IpAddr>,
     /// None for most requests.
     keys: Option<Arc<ProvenKeys>>,
@@ -77,7 +77,7 @@ impl RequestSender {
         }
     }
 
-    /// Writes itself into a request for a peer, in place of whatever the client put there.
+    /// Writes the sender into a request for a peer, replacing any values that the client sent.
     pub(crate) fn pass_on(&self, headers: &mut HeaderMap) {
         let keys = self
             .keys
@@ -100,7 +100,7 @@ impl RequestSender {
         self.keys.as_ref()?.dpop_key.as_deref()
     }
 
-    /// Whether it meets a grant's binding. A connection can outlast its certificate.
+    /// Checks the sender against a grant's binding. A connection can outlast its certificate.
     pub(crate) fn check(
         &self,
         binding: Option<&SenderBinding>,

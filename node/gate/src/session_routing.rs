@@ -40,17 +40,17 @@ use crate::inbound::{Inbound, SESSION_ID};
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::last_event;
 
-/// For the other node to take a stream. It has a connection, or is dialled.
+/// The timeout for opening a stream to the owner, including dialling it if necessary.
 const OWNER_CONNECTED_WITHIN: Duration = Duration::from_secs(2);
-/// First byte of the questions below among all that nodes' programs ask each other.
+/// The first byte of an `OwnerQuery`, which distinguishes it from other requests between nodes.
 pub const ASK: u8 = 4;
 const VERSION: u32 = 1;
-/// For the others' word.
+/// The timeout for the other nodes' responses to a query.
 const OWNER_FOUND_WITHIN: Duration = Duration::from_secs(1);
-/// What a node says that knows; the others say nothing.
+/// The response of a node that knows the key. The other nodes respond with nothing.
 const KNOWN: &[u8] = b"true";
 
-/// Asked of all others at once.
+/// A query that is sent to all other nodes at once.
 #[derive(Debug, Serialize, Deserialize)]
 struct OwnerQuery {
     v: u32,
@@ -63,21 +63,22 @@ struct OwnerQuery {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum OwnerQuestion {
-    /// Whether it let a server's question of this id through. It waits for no answer any more.
+    /// Did the node forward a server request with this ID? If so, it now forgets the request.
     Asked,
-    /// Whether it knows the call on whose stream this event was.
+    /// Does the node know the call whose stream had this event?
     Owed,
 }
 
-/// For one hop only.
+/// Hop-by-hop headers, which are not forwarded.
 const HOP: [HeaderName; 4] = [CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING];
 
-/// Who else may have to answer a request.
+/// The other node that may have to handle a request.
 #[derive(Debug)]
 enum Sought {
-    /// The node that the session lives on.
+    /// The node that owns the session.
     Owner(u32),
-    /// Whoever followed the call on whose stream this event was: its client has come back.
+    /// The node that handled the call whose stream had this event, and which its client now
+    /// resumes.
     Follower(RequestKey),
 }
 
@@ -87,9 +88,9 @@ pub(crate) async fn whose(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Opti
     find(gate, sought).await
 }
 
-/// Whom a request is for, if not for this node.
+/// Describes the node to look for, if the request is not for this node.
 fn sought(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Option<Sought> {
-    // What was passed on is answered where it came, or a session without an owner would go round.
+    // Never forward a request twice, or one for a session without an owner would loop.
     inbound.source?;
     let version = inbound.header(&PROTOCOL_VERSION).and_then(Version::of);
     // The modern era has no sessions.
@@ -108,7 +109,7 @@ fn sought(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Option<Sought> {
     (!is_known).then_some(Sought::Follower(last))
 }
 
-/// That other node, if there is one.
+/// Resolves `sought` to a node, if there is one.
 async fn find(gate: &Gate, sought: Sought) -> Option<u32> {
     match sought {
         Sought::Owner(owner) => Some(owner),
@@ -119,14 +120,14 @@ async fn find(gate: &Gate, sought: Sought) -> Option<u32> {
     }
 }
 
-/// Whether another node let the server's question through that this answers. True once.
+/// Whether another node forwarded this server request. Returns true at most once for each.
 pub(crate) async fn was_asked(gate: &Gate, question: &RequestKey) -> bool {
     who_knows(gate, OwnerQuestion::Asked, question)
         .await
         .is_some()
 }
 
-/// The first of the others that says it knows.
+/// The first other node to respond that it knows the key.
 async fn who_knows(gate: &Gate, ask: OwnerQuestion, key: &RequestKey) -> Option<NodeId> {
     let message = OwnerQuery {
         v: VERSION,
@@ -145,7 +146,7 @@ async fn who_knows(gate: &Gate, ask: OwnerQuestion, key: &RequestKey) -> Option<
     std::pin::pin!(known).next().await
 }
 
-/// Answers the others.
+/// The handler for other nodes' queries.
 pub fn answers(gate: Arc<Gate>) -> AskHook {
     Arc::new(move |_from, message| {
         let word = if knows(&gate, &message) { KNOWN } else { b"" };
@@ -172,7 +173,7 @@ fn knows(gate: &Gate, message: &[u8]) -> bool {
     }
 }
 
-/// Passes a request on, and its answer back.
+/// Forwards a request to its owner, and relays the response.
 pub(crate) async fn pass_on(gate: &Arc<Gate>, owner: u32, inbound: Inbound, mut answer: Answer) {
     let is_stream = inbound.method == Method::GET;
     let mut asker = Asker::UNREAD;
@@ -186,7 +187,7 @@ pub(crate) async fn pass_on(gate: &Arc<Gate>, owner: u32, inbound: Inbound, mut 
     let passed = tokio::select! {
         passed = passed => passed,
         () = gate.health.cut.cancelled() => Err(Refusal::Unsettled),
-        // Nothing is lost: the client asks for it again, elsewhere.
+        // Nothing is lost, because the client reopens the stream on another node.
         () = gate.health.stopping.cancelled(), if is_stream => {
             Ok(Reply::empty(http::StatusCode::OK))
         }
@@ -198,7 +199,7 @@ pub(crate) async fn pass_on(gate: &Arc<Gate>, owner: u32, inbound: Inbound, mut 
     drop(tokio::time::timeout(gate.deadlines().body, answer.finish(reply)).await);
 }
 
-/// The request as it came, read to its end so that its id is known if no answer comes.
+/// Buffers the whole request, so that its ID is known even if the owner does not respond.
 async fn whole(
     gate: &Gate,
     mut inbound: Inbound,
@@ -241,7 +242,7 @@ async fn ask(
         .members
         .connect(owner.into(), OWNER_CONNECTED_WITHIN)
         .await;
-    // Its process ends with the node, and so do its sessions: the client begins anew.
+    // A node's processes and sessions end with it, so the client must initialize again.
     let channel = channel.map_err(|error| {
         tracing::info!(%error, "the node that owns a session is not responding");
         Refusal::SessionUnknown
@@ -256,7 +257,7 @@ async fn ask(
     };
     let opened = http1::handshake(TokioIo::new(connection(channel))).await;
     let (mut sender, connection) = opened.map_err(lost)?;
-    // Ends with the answer's body, or with who reads it.
+    // The task ends with the response body, or when its reader is dropped.
     gate.tasks
         .spawn(async move { connection.await.unwrap_or_default() });
     let deadlines = &gate.deadlines();
@@ -267,7 +268,7 @@ async fn ask(
     }
 }
 
-/// Gives events as they come, and anything else once it is whole.
+/// Relays events as they arrive, and any other response once it is complete.
 async fn give(
     gate: &Gate,
     response: Response<Incoming>,
@@ -280,7 +281,7 @@ async fn give(
         reply.headers.remove(name);
     }
     if !reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream) {
-        // The owner has held it to the same limit, but for what the gate itself adds.
+        // The owner has applied the same limit, except for the gateway's own additions.
         let limit = gate.limits.reply_bytes.saturating_mul(2);
         let whole = Limited::new(body, limit).collect().await;
         let whole = whole.map_err(|_broken| Refusal::Unsettled)?;
@@ -303,7 +304,7 @@ async fn give(
     Ok(Reply::empty(parts.status))
 }
 
-/// A peer's stream as HTTP needs it.
+/// Adapts a peer's channel to the byte stream that hyper needs.
 pub(crate) fn connection(channel: Channel) -> impl AsyncRead + AsyncWrite + Unpin + Send + 'static {
     let Channel { send, mut receive } = channel;
     let received = stream::poll_fn(move |context| {
@@ -313,7 +314,7 @@ pub(crate) fn connection(channel: Channel) -> impl AsyncRead + AsyncWrite + Unpi
     join(StreamReader::new(received), Sending(PollSender::new(send)))
 }
 
-/// Each write is a message.
+/// A writer that sends each write as one message.
 struct Sending(PollSender<Bytes>);
 
 impl AsyncWrite for Sending {

@@ -14,18 +14,18 @@ use crate::sessions::pending::{QUESTIONS_MAX, RecentRequests};
 use crate::sessions::resumable::Owed;
 use crate::sessions::session::SessionKey;
 
-/// See the module.
+/// The node-local state of MCP sessions.
 #[derive(Debug)]
 pub struct Sessions {
-    /// This node: some sessions live on one.
+    /// This node's ID, for sessions that are bound to one node.
     pub node: u32,
-    /// Seals session ids.
+    /// Encrypts session IDs.
     pub(crate) key: SessionKey,
-    /// Requests of servers that clients may answer.
+    /// Server requests that clients may respond to.
     pub(crate) asked: RecentRequests<()>,
-    /// Ends calls that their clients cancel.
+    /// The cancellation tokens of calls that their clients may cancel.
     pub(crate) called_off: RecentRequests<CancellationToken>,
-    /// Calls whose answer a server may still deliver on another stream.
+    /// Calls whose response a server may still deliver on another stream.
     pub(crate) owed: Owed,
     /// Sessions over all servers of a grant.
     pub(crate) merged: MergedSessions,
@@ -34,7 +34,6 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// None yet.
     pub fn new(node: u32, key: SessionKey) -> Self {
         Self {
             node,

@@ -25,16 +25,16 @@ pub trait SigningKeyStore: fmt::Debug + Send + Sync {
     fn create_first(&self) -> BoxFuture<'_, ()>;
 }
 
-/// Where a key is in its life.
+/// The phase of a key's lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyPhase {
-    /// It is published, and does not sign yet.
+    /// Published, but not signing yet.
     Pending,
-    /// It signs.
+    /// Published and signing.
     Active,
-    /// It is still published.
+    /// No longer signing, but still published.
     Retiring,
-    /// It is not published any more.
+    /// No longer published.
     Retired,
 }
 
@@ -49,14 +49,13 @@ pub struct ScheduledKey {
     pub phase: KeyPhase,
 }
 
-/// See the module.
+/// Provides the keys that sign assertions and receipts.
 #[derive(Debug)]
 pub struct RequestSigner {
-    /// The state.
     pub replica: Replica,
     /// The private keys.
     pub store: Arc<dyn SigningKeyStore>,
-    /// The issuer in all tokens: the audit log's origin, which is the same on every node.
+    /// The issuer in all tokens: the log ID, which is the same on every node.
     pub issuer: Arc<str>,
 }
 
@@ -120,7 +119,7 @@ impl RequestSigner {
         Some(json!({"keys": keys.collect::<Option<Vec<_>>>()?}))
     }
 
-    /// The time in a token.
+    /// The current time for a token, in seconds since the Unix epoch.
     pub(crate) fn seconds(&self) -> u64 {
         self.replica.now().0 / 1_000_000
     }

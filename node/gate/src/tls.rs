@@ -18,13 +18,13 @@ use tollbook_upstream::tls::{PrivateCa, TlsFileError, read_certificates, read_ke
 
 use crate::sender::{ClientCertificate, SenderFault};
 
-/// Why a certificate cannot be shown to clients, or would be rejected by them.
+/// Why a certificate cannot be presented to clients, or would be rejected by them.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// The certificate file.
+    /// The certificate file cannot be used.
     #[error("`tls.certificate`: {0}")]
     CertificateFile(TlsFileError),
-    /// The key file.
+    /// The key file cannot be used.
     #[error("`tls.key`: {0}")]
     KeyFile(TlsFileError),
     /// Client certificates without TLS, or without a usable CA.
@@ -32,7 +32,7 @@ pub enum TlsError {
         "`tls.client_ca_file` needs `tls.certificate`, `tls.key`, and at least one CA certificate"
     )]
     ClientCa,
-    /// A kind of key that the TLS library lacks.
+    /// The TLS library does not support this kind of key.
     #[error(
         "the key in `{}` is of a kind that is not supported; use RSA with 2048 to 4096 bits, \
          ECDSA with P-256 or P-384, or Ed25519",
@@ -46,9 +46,7 @@ pub enum TlsError {
         key.display(), certificate.display()
     )]
     Mismatch {
-        /// The certificate file.
         certificate: PathBuf,
-        /// The key file.
         key: PathBuf,
     },
     /// The key belongs to a later certificate of the file.
@@ -65,35 +63,31 @@ pub enum TlsError {
         .0.display()
     )]
     Unreadable(PathBuf),
-    /// Only a common name.
+    /// The certificate has only a common name.
     #[error(
         "the certificate in `{}` has no subject alternative name, so clients reject it; reissue it \
          with `subjectAltName=DNS:<host>`",
         .0.display()
     )]
     NoName(PathBuf),
-    /// Past its end.
     #[error(
         "the certificate in `{}` expired on {date}, so clients reject it; replace the file with a \
          renewed certificate, which needs no restart",
         path.display()
     )]
     Expired {
-        /// The certificate file.
         path: PathBuf,
-        /// Its end.
+        /// The end of the validity period.
         date: String,
     },
-    /// Before its start.
     #[error(
         "the certificate in `{}` is not valid before {date}, so clients reject it; check this \
          machine's clock",
         path.display()
     )]
     NotYetValid {
-        /// The certificate file.
         path: PathBuf,
-        /// Its start.
+        /// The start of the validity period.
         date: String,
     },
 }
@@ -149,7 +143,7 @@ impl Tls {
             .map_err(|_| unreadable())?
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(certified));
-        // One protocol, one reading: no client needs another.
+        // Offer only HTTP/1.1, so that requests have one interpretation. No client needs more.
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(Self {
             config: Arc::new(config),
@@ -161,7 +155,7 @@ impl Tls {
         })
     }
 
-    /// The same, with the client listener asking for a certificate from these CAs.
+    /// Makes the client listener ask for a certificate from these CAs.
     ///
     /// The handshake succeeds without one, so that health checks work and a client gets a readable
     /// error. A certificate that is presented must be valid.
@@ -267,13 +261,13 @@ impl Tls {
         both.is_some_and(|(leaf, name)| leaf.verify_is_valid_for_subject_name(&name).is_ok())
     }
 
-    /// The handshake, without a client certificate.
+    /// Performs the handshake without asking for a client certificate.
     pub async fn accept(&self, stream: TcpStream) -> std::io::Result<TlsStream<TcpStream>> {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.config));
         acceptor.accept(stream).await
     }
 
-    /// The handshake of the client listener.
+    /// Performs the client listener's handshake, which may ask for a client certificate.
     pub(crate) async fn accept_client(
         &self,
         stream: TcpStream,
@@ -307,7 +301,8 @@ pub(crate) fn certificate_fault(error: &std::io::Error) -> Option<SenderFault> {
     })
 }
 
-/// webpki has no accessor for the dates, but names them in its errors for a time outside of them.
+/// The start and end of a certificate's validity, in seconds since 1970. webpki has no accessor for
+/// these dates, but reports them in its errors for a time outside that period.
 #[must_use]
 pub fn certificate_validity(certificate: &CertificateDer<'_>) -> (u64, u64) {
     let error_at = |seconds| {

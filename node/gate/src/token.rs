@@ -19,27 +19,27 @@ const SECRET_CHARS: usize = 32;
 const CHECKSUM_CHARS: usize = 6;
 /// Characters of a whole token.
 pub const TOKEN_CHARS: usize = PREFIX_CHARS + ID_CHARS + 1 + SECRET_CHARS + CHECKSUM_CHARS;
-/// So that a key is no token's hash.
+/// Domain separation, so that a key never equals a token's hash.
 const KEY_DOMAIN: &[u8] = b"tollbook key v1\n";
-/// So that the hash of a token is of no use anywhere else.
+/// Domain separation, so that a token's hash is of no use anywhere else.
 const HASH_DOMAIN: &[u8] = b"tollbook token v1\n";
 
-/// What a token opens. A token of one class is refused elsewhere before anything is looked up.
+/// The purpose of a token. A token of the wrong class is rejected before any lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenClass {
-    /// `tbo_`: the people's listener.
+    /// `tbo_`: an OAuth access token for the SSO listener.
     Access,
-    /// `tba_`: the admin plane.
+    /// `tba_`: for the admin API.
     Admin,
-    /// `tbg_`: the data plane.
+    /// `tbg_`: for the MCP listener.
     Grant,
-    /// `tbj_`: joining a cluster.
+    /// `tbj_`: for joining a cluster.
     Join,
-    /// `tbr_`: no listener; it opens the credentials of a cluster whose keys are lost.
+    /// `tbr_`: a key that decrypts the credentials of a cluster whose other keys are lost.
     Recovery,
-    /// `tbf_`: gets a sign-in its next tokens.
+    /// `tbf_`: an OAuth refresh token, which gets a sign-in its next tokens.
     Refresh,
-    /// `tbs_`: no listener; nodes open their credentials by it.
+    /// `tbs_`: the key-encryption key, with which nodes decrypt their credentials.
     Seal,
 }
 
@@ -51,19 +51,16 @@ pub struct Token {
     text: Zeroizing<String>,
 }
 
-/// Why a text is not the token that was asked for. Says nothing of the text itself, which may be
-/// a secret.
+/// Why a text is not the expected token. It never includes the text, which may be a secret.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum TokenError {
-    /// A token, but of another plane.
+    /// A valid token of another class.
     #[error("this is {}, but {} is required", .found.article(), .wanted.article())]
     Class {
-        /// What the text is.
         found: TokenClass,
-        /// What was asked for.
         wanted: TokenClass,
     },
-    /// Mistyped or cut: the last six characters do not belong to the rest.
+    /// Mistyped or truncated: the checksum does not match the rest.
     #[error("the token's checksum is wrong; copy the whole token again")]
     Checksum,
     /// Not a token at all.
@@ -116,17 +113,17 @@ impl TokenClass {
 }
 
 impl Token {
-    /// Makes a new token from the system's random source; an error if that has nothing to give.
+    /// Generates a new token. Fails if the system's random source is unavailable.
     pub fn generate(class: TokenClass) -> Result<Self, getrandom::Error> {
         Self::generate_for(class, *random_digits::<ID_CHARS>()?)
     }
 
-    /// Makes another token of a public handle that there is: its secret alone is new.
+    /// Generates a token with an existing public ID and a new secret.
     pub fn generate_for(class: TokenClass, id: [u8; ID_CHARS]) -> Result<Self, getrandom::Error> {
         Ok(Self::of_digits(class, id, &*random_digits()?))
     }
 
-    /// A token with a secret that was derived. Each number gives one character of it.
+    /// Builds a token from a derived secret. Each number gives one character of the secret.
     pub fn derived(class: TokenClass, id: [u8; ID_CHARS], secret: [u32; SECRET_CHARS]) -> Self {
         Self::of_digits(class, id, &secret.map(digit))
     }
@@ -183,8 +180,7 @@ impl Token {
         })
     }
 
-    /// Reads a token of class `wanted`; another class is told apart before its secret is looked
-    /// at.
+    /// Reads a token of class `wanted`. Another class is rejected before its secret is looked at.
     pub fn parse_as(wanted: TokenClass, text: &str) -> Result<Self, TokenError> {
         let token = Self::parse(text)?;
         if token.class != wanted {
@@ -201,24 +197,24 @@ impl Token {
         self.class
     }
 
-    /// The public handle; safe to log.
+    /// The public ID, which is safe to log.
     pub fn id(&self) -> [u8; ID_CHARS] {
         self.id
     }
 
-    /// The public handle as text; safe to log.
+    /// The public ID as text, which is safe to log.
     pub fn id_text(&self) -> &str {
         self.text
             .get(PREFIX_CHARS..PREFIX_CHARS + ID_CHARS)
             .unwrap_or_default()
     }
 
-    /// The whole secret text. For the one place that hands it out, or sends it.
+    /// The whole secret text. Use it only to hand the token out or to send it.
     pub fn expose(&self) -> &str {
         &self.text
     }
 
-    /// What the node stores in the token's stead.
+    /// The hash that the node stores instead of the token.
     pub fn hash(&self) -> TokenHash {
         let digest = Sha256::new()
             .chain_update(HASH_DOMAIN)
@@ -226,7 +222,7 @@ impl Token {
         TokenHash(digest.finalize().into())
     }
 
-    /// The key that it stands for, where it is a key and opens no listener.
+    /// The key that is derived from a token of a class that serves as a key.
     pub fn key(&self) -> Zeroizing<[u8; 32]> {
         let digest = Sha256::new()
             .chain_update(KEY_DOMAIN)
@@ -234,7 +230,7 @@ impl Token {
         Zeroizing::new(digest.finalize().into())
     }
 
-    /// Whether `stored` is this token's hash, in a time that does not depend on where they differ.
+    /// Whether `stored` is this token's hash, compared in constant time.
     pub fn matches(&self, stored: &TokenHash) -> bool {
         self.hash().0.ct_eq(&stored.0).into()
     }
@@ -366,7 +362,7 @@ mod tests {
                 wanted: TokenClass::Admin
             }
         );
-        // Renaming the prefix does not make it one: the checksum covers the prefix.
+        // Changing the prefix does not change the class, because the checksum covers it.
         let renamed = grant.expose().replace("tbg_", "tba_");
         assert_eq!(Token::parse(&renamed).unwrap_err(), TokenError::Checksum);
     }

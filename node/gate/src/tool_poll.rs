@@ -33,18 +33,17 @@ use crate::inbound::SESSION_ID;
 use crate::inventory::{self, ListedTool, PageExtent};
 use crate::sessions::session::Session;
 
-/// For all pages of a list. A program may have to be started for it.
+/// The timeout for all pages of a list, which may include starting a stdio server.
 const LIST_WITHIN: Duration = Duration::from_secs(60);
-/// JSON-RPC's code for it.
 const METHOD_NOT_FOUND: i64 = -32_601;
 const CONFIRM_WAIT: Duration = Duration::from_secs(2);
 const PAGES_MAX: usize = 1024;
-/// Servers that are asked at once.
+/// How many servers are polled concurrently.
 const AT_ONCE: usize = 8;
-/// How long a server is in use after a call or a list.
+/// How long a server counts as in use after a call or a list.
 const IN_USE_FOR: Duration = Duration::from_secs(3600);
 
-/// The gate as a client of one server.
+/// The gateway acting as an MCP client of one server, to list its tools.
 struct Surveyor<'g> {
     gate: &'g Arc<Gate>,
     terms: SurveyTerms,
@@ -52,9 +51,9 @@ struct Surveyor<'g> {
     version: Option<HeaderValue>,
     session: Option<Session>,
     sent: u64,
-    /// The first JSON-RPC error that the server has answered with.
+    /// The first JSON-RPC error that the server returned.
     error: Option<(i64, String)>,
-    /// Tools of its list that cannot be read in one way.
+    /// The listed tools that were left out because their definitions are ambiguous.
     left_out: Vec<String>,
     greeting: Bytes,
 }
@@ -69,27 +68,27 @@ pub(crate) struct SurveyedList {
     pub(crate) is_whole: bool,
 }
 
-/// Why there is no list.
+/// Why a server's tools could not be listed.
 #[derive(Debug)]
 pub(crate) struct SurveyFailure {
-    /// A word for metrics.
+    /// The label for metrics.
     pub(crate) label: &'static str,
     /// A sentence for operators, without the server's name.
     pub(crate) cause: String,
 }
 
-/// Whose list is wanted.
+/// The identity and options with which a list is requested.
 pub(crate) struct SurveyTerms {
-    /// The gateway's own, or a client's if lists differ by caller.
+    /// The gateway's own grant, or a client's if lists differ by caller.
     pub(crate) grant: Grant,
     pub(crate) is_own: bool,
-    /// The client's headers that the server's definition passes on.
+    /// The client's headers that the server is configured to receive.
     pub(crate) passed: HeaderMap,
     pub(crate) wants_greeting: bool,
 }
 
-/// Asks a server for its tools, unless its lists differ by person. Says whether it was asked.
-/// An error is a word for why no list came, and the node's health then has the cause.
+/// Polls a server for its tools, unless its lists differ by user. Returns whether it was polled. An
+/// error is a label for the failure, whose cause is stored in the node's health.
 pub async fn survey(gate: &Arc<Gate>, server: ServerId) -> Result<bool, &'static str> {
     let grant = gate.replica.read(|state| {
         grants::own(state, server)
@@ -169,8 +168,8 @@ pub(crate) async fn fetch(
     Ok(surveyed)
 }
 
-/// Finds out whether a change that one client was listed holds for all. Until then, calls of all
-/// clients are denied. The client's own list waits for this only briefly.
+/// Checks whether a change in one client's list applies to all callers. Until that is known, all
+/// clients' calls are denied. The client's own list waits only briefly for this check.
 pub(crate) fn confirm(gate: &Arc<Gate>, server: ServerId) -> BoxFuture<'static, ()> {
     let own = Arc::clone(gate);
     let asking = gate
@@ -179,7 +178,7 @@ pub(crate) fn confirm(gate: &Arc<Gate>, server: ServerId) -> BoxFuture<'static, 
     Box::pin(async { drop(tokio::time::timeout(CONFIRM_WAIT, asking).await) })
 }
 
-/// Asks the servers that are in use, where this node leads, until it stops.
+/// Polls the servers that are in use while this node is the leader, until the node stops.
 pub(crate) async fn keep_surveying(gate: Arc<Gate>) {
     let mut counted = gate.replica.read(records_by_server);
     let mut in_use_until: BTreeMap<ServerId, Moment> = BTreeMap::new();
@@ -212,7 +211,7 @@ async fn survey_or_warn(gate: &Arc<Gate>, server: ServerId) {
     }
 }
 
-/// It grows with each call, at whichever node.
+/// The number of records of each server. It grows with every call, on any node.
 fn records_by_server(state: &State) -> BTreeMap<ServerId, u64> {
     let mut counted = BTreeMap::new();
     for grant in state.grants() {
@@ -221,7 +220,7 @@ fn records_by_server(state: &State) -> BTreeMap<ServerId, u64> {
     counted
 }
 
-/// Some servers list a tool only to clients that can answer what it asks.
+/// Some servers list a tool only to clients that can handle the tool's requests.
 fn capabilities() -> Value {
     json!({ "elicitation": { "form": {}, "url": {} }, "roots": {}, "sampling": {} })
 }
@@ -230,7 +229,7 @@ fn client_info() -> Value {
     json!({ "name": "tollbook", "version": env!("CARGO_PKG_VERSION") })
 }
 
-/// What is read of an answer beside its tools.
+/// The fields of a response that are read in addition to its tools.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Particulars {
@@ -249,11 +248,11 @@ fn particulars(answer: &Bytes) -> Particulars {
 }
 
 impl Surveyor<'_> {
-    /// None for a server without tools.
+    /// Lists the tools and ends the session. `None` for a server without tools.
     async fn list_and_end(&mut self) -> Result<Option<(Vec<String>, PageExtent)>, SurveyFailure> {
         let listed = tokio::time::timeout(LIST_WITHIN, Box::pin(self.list())).await;
         if self.session.is_some() {
-            // A server that keeps the session has its own limit for it.
+            // A failure is harmless, because the server expires the session by itself.
             let ended = self.send(CallContent::EndSession);
             drop(tokio::time::timeout(self.gate.deadlines().admit, ended).await);
         }
@@ -334,7 +333,7 @@ impl Surveyor<'_> {
         ))
     }
 
-    /// Finds the server's era, and gives the parameters that each request needs there.
+    /// Detects the server's era, and returns the parameters that each request needs in that era.
     async fn begin(&mut self) -> Result<serde_json::Map<String, Value>, Refusal> {
         let hello = json!({
             "protocolVersion": Version::V2025_11_25.name(),
@@ -387,7 +386,7 @@ impl Surveyor<'_> {
         let request = self.message(&request)?;
         let id = request.id().cloned().ok_or(Refusal::ListUnreadable)?;
         let reply = self.send(CallContent::Message(request)).await?;
-        // Where `initialize` is unknown the server is of a later version, which is no failure.
+        // A server that does not know `initialize` has a later version, which is not a failure.
         let error = failure::rpc_error(&reply.body)
             .filter(|(code, _)| method == TOOLS_LIST || *code != METHOD_NOT_FOUND);
         self.error = self.error.take().or(error);

@@ -10,7 +10,7 @@ use crate::call::Call;
 use crate::gate::Gate;
 use crate::grants::Grant;
 
-/// Bytes of a text that the client chose.
+/// The most bytes of a client-chosen text in a trace.
 const TEXT_BYTES_MAX: usize = 128;
 
 /// A traced call that has not ended yet.

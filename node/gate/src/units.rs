@@ -24,7 +24,7 @@ const DECIMAL_SIZES: [(&str, u64); 4] = [
     ("MB", 1_000_000),
     ("kB", 1_000),
 ];
-/// Digits after the decimal point of a size.
+/// The most digits after the decimal point of a size.
 const FRACTION_DIGITS_MAX: usize = 9;
 
 /// Reads a duration such as `30s`, `1h30m`, `1.5 hours` or `2w`. A unit is required.
@@ -76,7 +76,7 @@ pub fn write_size(bytes: u64) -> String {
     written(bytes, &BINARY_SIZES, "B")
 }
 
-/// Writes a size for people to read, cut to one decimal: `1.5 GiB`.
+/// Writes a size for display, truncated to one decimal: `1.5 GiB`.
 pub fn approximate_size(bytes: u64) -> String {
     let unit = BINARY_SIZES
         .iter()

@@ -1,4 +1,4 @@
-//! One request to the endpoint for all servers: who asks, and how the gateway itself responds.
+//! The context of one request to the aggregate endpoint, and the gateway's own responses to it.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,16 +23,16 @@ use crate::inbound::{AggregatePath, Inbound};
 use crate::read::{self, RequestFacts};
 use crate::sessions::merged::{ClientSession, ServerSession};
 
-/// The steps that follow the rewriting. See `request.rs`.
+/// The pipeline steps that follow the rewrite. See `request.rs`.
 pub(crate) type CallSteps =
     for<'a> fn(&'a Arc<Gate>, &'a Grant, Call, &'a mut Answer) -> BoxFuture<'a, Reply>;
 
-/// What becomes of a request.
+/// The result of rewriting a request.
 #[derive(Debug)]
 pub(crate) enum Rewritten {
-    /// A call for one server, under the grant's part for it.
+    /// A call for one server, with the grant's part for that server.
     Call(Box<Grant>, Box<Call>),
-    /// The gateway's own reply.
+    /// The gateway's own response.
     Reply(Reply),
 }
 
@@ -42,7 +42,8 @@ impl Rewritten {
     }
 }
 
-/// See the module. Clones serve the requests that outlast the client's own.
+/// The context of one request to the aggregate endpoint. Upstream requests that outlive the
+/// client's request use a clone.
 #[derive(Clone, Debug)]
 pub(crate) struct AggregateClient {
     pub(super) gate: Arc<Gate>,
@@ -57,7 +58,7 @@ pub(crate) struct AggregateClient {
 }
 
 impl AggregateClient {
-    /// Takes the request's headers.
+    /// Moves the headers out of `inbound`.
     pub(crate) fn new(
         gate: &Arc<Gate>,
         whole: Grant,
@@ -77,7 +78,7 @@ impl AggregateClient {
         }
     }
 
-    /// Notes whom the reply is for, and finds the call's session.
+    /// Stores the requester of `call`, and looks up the call's session.
     pub(super) fn enter(&mut self, call: &Call) -> Result<(), Refusal> {
         self.asker = call.asker();
         if let Some(own) = call.session() {
@@ -101,7 +102,7 @@ impl AggregateClient {
         }
     }
 
-    /// The grant's servers, if the gateway may answer by itself now.
+    /// Returns the grant's parts if this node is in contact with a quorum and the grant is active.
     pub(super) fn check_active(&self) -> Result<Vec<GrantPart>, Refusal> {
         self.gate.health.check_quorum()?;
         grants::parts(&self.gate.replica, &self.whole)
@@ -111,13 +112,14 @@ impl AggregateClient {
         grants::part(&self.gate.replica, &self.whole, prefix)
     }
 
-    /// A session's server as it is now. The token that opened the session may have been replaced.
+    /// The current grant part for a server session. The token that opened the session may have been
+    /// replaced.
     pub(super) fn current(&self, server: &ServerSession) -> Option<GrantPart> {
         let part = self.part(&server.part.prefix).ok()??;
         (part.grant.id == server.part.grant.id).then_some(part)
     }
 
-    /// The client's headers that the server's definition passes on.
+    /// The client's headers that the server is configured to receive.
     pub(super) fn passed(&self, part: &GrantPart) -> HeaderMap {
         let named = part.grant.upstream.passed();
         let is_passed = |name: &str| named.iter().any(|it| it.eq_ignore_ascii_case(name));
@@ -129,7 +131,8 @@ impl AggregateClient {
             .collect()
     }
 
-    /// Tells apart the callers of one grant, as far as the server can.
+    /// A hash of the passed headers. It distinguishes the callers of one grant as far as the server
+    /// can.
     pub(super) fn passed_hash(&self, part: &GrantPart) -> [u8; 32] {
         let mut hash = Sha256::new();
         for (name, value) in &self.passed(part) {
@@ -138,7 +141,8 @@ impl AggregateClient {
         hash.finalize().into()
     }
 
-    /// None denies all, as does a policy that does not compile.
+    /// The part's active policy. `None`, which denies everything, if it has none or it does not
+    /// compile.
     pub(super) async fn policy(&self, part: &GrantPart) -> Option<Arc<Policy>> {
         let in_force = self.gate.policies.in_force(&part.grant).await;
         in_force.ok().flatten().map(|(_, policy)| policy)
@@ -156,7 +160,8 @@ impl AggregateClient {
         allowing
     }
 
-    /// A message that is certain to be rejected, so that no session is opened for it.
+    /// Builds the call for a message that is certain to be rejected, without opening an upstream
+    /// session.
     pub(super) async fn unopened(&self, part: GrantPart, text: &str) -> Result<Rewritten, Refusal> {
         let (facts, message) = (
             self.facts(&self.headers, self.era()),
@@ -167,12 +172,12 @@ impl AggregateClient {
         Ok(Rewritten::Call(Box::new(part.grant), Box::new(call)))
     }
 
-    /// The gateway's own result with these members.
+    /// A result from the gateway itself, with the JSON fields in `members`.
     pub(super) fn result(&self, members: &str, ttl_ms: Option<u32>) -> Reply {
         self.own(|id| reply::result(self.era(), id, members, ttl_ms))
     }
 
-    /// The gateway's own response, in the form that the client takes.
+    /// A response from the gateway itself, as JSON or as an event, whichever the client accepts.
     pub(super) fn own(&self, make: impl FnOnce(&tollbook_mcp::Id) -> JsonReply) -> Reply {
         let Some(id) = &self.asker.id else {
             return Reply::empty(StatusCode::ACCEPTED);
@@ -186,7 +191,7 @@ impl AggregateClient {
     }
 }
 
-/// The rejection of parameters that name nothing.
+/// An "invalid params" error, such as for an unknown name.
 pub(super) fn invalid(text: impl Into<String>) -> Refusal {
     Refusal::UnknownName {
         code: INVALID_PARAMS,

@@ -1,4 +1,4 @@
-//! The requests about the connection itself, which the gateway answers without a server.
+//! The requests about the connection itself, which the gateway handles without a server.
 
 use std::time::Duration;
 
@@ -21,9 +21,9 @@ use crate::sessions::catalog::LIST_FRESH_FOR;
 use crate::sessions::merged::ClientSession;
 use crate::sessions::session::Session;
 
-/// Clients cut longer instructions, so the servers share this much.
+/// Clients truncate longer instructions, so all servers share this budget.
 const INSTRUCTIONS_BYTES_MAX: usize = 2000;
-/// Of the parameters that a session stores.
+/// The size limit for the parameters that a session stores.
 const STORED_BYTES_MAX: usize = 16 << 10;
 /// How long the handshake waits for servers' instructions.
 const INSTRUCTIONS_WAIT: Duration = Duration::from_millis(800);
@@ -84,7 +84,7 @@ pub(super) async fn discover(client: &AggregateClient) -> Result<Reply, Refusal>
     ))
 }
 
-/// Stores the level for servers that the client calls later, and tells the others.
+/// Stores the log level for upstream sessions that open later, and sends it to the open ones.
 pub(super) async fn set_level(
     client: &AggregateClient,
     message: &Message,
@@ -102,7 +102,7 @@ pub(super) async fn set_level(
     Ok(client.result("", None))
 }
 
-/// The members `capabilities` and `instructions`.
+/// The JSON fields `capabilities` and `instructions`.
 async fn describe(client: &AggregateClient) -> Result<String, Refusal> {
     let parts = client.check_active()?;
     let (capabilities, instructions) = (
@@ -117,7 +117,7 @@ async fn describe(client: &AggregateClient) -> Result<String, Refusal> {
     ))
 }
 
-/// They follow from the policies alone, so a server that is down takes none away.
+/// Capabilities depend only on the policies, so they do not change when a server is down.
 async fn capabilities(client: &AggregateClient, parts: &[GrantPart]) -> Value {
     let tasks = match client.era() {
         Era::Legacy => (
@@ -158,7 +158,8 @@ async fn capabilities(client: &AggregateClient, parts: &[GrantPart]) -> Value {
     all.into()
 }
 
-/// One line for each server, as its policy lets it pass. This also begins to fetch the lists.
+/// One line of instructions per server, filtered by its policy. Also starts fetching the tool
+/// lists.
 async fn instructions(client: &AggregateClient, parts: &[GrantPart]) -> String {
     if client.is_searching {
         tool_lists::refresh(client, parts, LIST_FRESH_FOR, Duration::ZERO).await;
@@ -183,7 +184,7 @@ async fn instructions(client: &AggregateClient, parts: &[GrantPart]) -> String {
             .as_deref()
             .or_else(|| str::from_utf8(&list.greeting).ok());
         let text = greeting.and_then(|it| edit::string(it, &["result", "instructions"]));
-        // Without line breaks, no server can write a line in another's name.
+        // Remove line breaks, so that no server can forge another server's line.
         let words: Vec<&str> = text.iter().flat_map(|it| it.split_whitespace()).collect();
         lines.extend((!words.is_empty()).then(|| format!("{}: {}", part.prefix, words.join(" "))));
     }

@@ -1,5 +1,5 @@
-//! Merged lists of prompts, resources and templates. Policies decide on these and filter them, so
-//! each server is asked through all steps, with an intent and an outcome.
+//! Merged lists of prompts, resources and templates. Policies evaluate and filter these lists, so
+//! the request to each server goes through the whole pipeline, with an intent and an outcome.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const PAGES_MAX: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MergedList {
     pub(super) method: &'static str,
-    /// The result's array, the member that identifies an entry, and the server's capability.
+    /// The result's array, the field that identifies an entry, and the server's capability.
     array: &'static str,
     key: &'static str,
     capability: &'static str,
@@ -56,7 +56,7 @@ impl MergedList {
         all.into_iter().find(|list| list.method == method)
     }
 
-    /// Whether a server has such things. None if that is not known, because it has not answered.
+    /// Whether a server offers this kind of list. `None` if the server has not responded yet.
     pub(super) fn is_offered(self, client: &AggregateClient, part: &GrantPart) -> Option<bool> {
         let (list, _) = client
             .gate
@@ -112,7 +112,7 @@ pub(super) async fn merged(
         for (key, json) in entries.iter().flatten() {
             let shown = if list == MergedList::PROMPTS {
                 shown_name(&part.prefix, key)
-            // No server can list a URI in another's name.
+            // Qualify duplicate URIs, and URIs that could pass for another server's.
             } else if times.get(&**key) > Some(&1) || split_uri(key).is_some() {
                 qualified_uri(&part.prefix, key)
             } else {
@@ -130,7 +130,7 @@ pub(super) async fn merged(
     Ok(client.result(&format!(r#""{}":[{}]"#, list.array, all.join(",")), Some(0)))
 }
 
-/// The names or URIs that each server has listed last. Those without a list are asked first.
+/// The names or URIs that each server last listed. Fetches the lists that are not cached.
 pub(super) async fn names(
     client: &AggregateClient,
     list: MergedList,
@@ -155,7 +155,7 @@ pub(super) async fn names(
         .collect()
 }
 
-/// Asks all servers at once. One that has failed lately is not waited for again.
+/// Queries all servers concurrently. Skips a server that has failed recently.
 async fn fetch_all(
     client: &AggregateClient,
     list: MergedList,
@@ -175,7 +175,7 @@ async fn fetch_all(
         if has_failed || Some(now) < skipped_until {
             return None;
         }
-        // A call that is not waited for still runs to its outcome.
+        // Spawned, so that the call runs to its outcome even if the wait times out.
         let (place, own, part) = (gate.take_place().ok()?, client.clone(), part.clone());
         let fetched = async move {
             let entries = Box::pin(fetch(&own, list, &part)).await;

@@ -1,5 +1,5 @@
-//! Routes what a client sends without waiting for a response: notifications, and its responses to
-//! servers' requests.
+//! Routes the client messages that get no response: notifications, and responses to servers'
+//! requests.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Changes what one server sends, so that a client of all servers can tell whose it is.
+//! Rewrites one server's messages, so that a client of the aggregate endpoint can tell the servers
+//! apart.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +29,7 @@ pub(super) const PROMPTS_CHANGED: &str = "notifications/prompts/list_changed";
 pub(super) const RESOURCES_CHANGED: &str = "notifications/resources/list_changed";
 pub(super) const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
 
-/// See the module.
+/// The response filter that rewrites one server's messages for the aggregate endpoint.
 #[derive(Debug)]
 pub(super) struct PartRelay {
     gate: Arc<Gate>,
@@ -37,21 +38,21 @@ pub(super) struct PartRelay {
     server: ServerId,
     id: Option<Id>,
     era: Era,
-    /// The session that the request was made in.
+    /// The client session and the server session of the request.
     pub(super) sessions: Option<(Arc<ClientSession>, Arc<ServerSession>)>,
     /// Set if the client speaks 2026-07-28 and the server does not.
     pub(super) bridged: Option<BridgedRequest>,
-    /// Set if the events join those of other servers.
+    /// Set if the events are merged with those of other servers.
     pub(super) merged: Option<MergedStream>,
     /// The qualified URIs that a listening client of 2026-07-28 has asked for.
     pub(super) qualified: Vec<String>,
     /// The tool's name at its server, and the one that the client used.
     pub(super) tool: Option<(String, String)>,
-    /// A call's own stream passes one notification of changed tools.
+    /// A call's own stream forwards at most one `tools/list_changed` notification.
     has_told_change: AtomicBool,
 }
 
-/// What a response needs to become one of 2026-07-28.
+/// The data needed to translate an older server's response to protocol 2026-07-28.
 #[derive(Debug)]
 pub(super) struct BridgedRequest {
     /// The client's own progress token.
@@ -60,12 +61,13 @@ pub(super) struct BridgedRequest {
     pub(super) wants_logs: bool,
 }
 
-/// Servers choose the same IDs and tokens, so the client gets them as strings with the prefix.
+/// Prefixes an ID or token, because those of different servers can collide. The client gets the
+/// result as a string.
 pub(super) fn prefixed(prefix: &str, json: &str) -> String {
     format!("{prefix}:{json}")
 }
 
-/// The prefix and the server's own ID or token in what [`prefixed`] has made.
+/// The inverse of [`prefixed`]: returns the prefix and the server's own ID or token.
 pub(super) fn unprefixed(text: &str) -> Option<(&str, &str)> {
     let (prefix, json) = text.split_once(':')?;
     let value: serde_json::Value = serde_json::from_str(json).ok()?;
@@ -90,7 +92,7 @@ impl PartRelay {
         }
     }
 
-    /// A JSON string with the prefix before its text.
+    /// Inserts the server's prefix at the start of a JSON string.
     fn labelled(&self, json: &str) -> String {
         match json.strip_prefix('"') {
             Some(rest) => format!("\"{}: {rest}", self.prefix),
@@ -118,7 +120,7 @@ impl PartRelay {
         ))
     }
 
-    /// None drops it.
+    /// The edits for one message. `None` drops the message.
     fn message<'t>(&self, text: &'t str) -> Option<JsonEdits<'t>> {
         let mut edits = JsonEdits::of(text);
         match (edit::string(text, &["method"]), edit::field(text, &["id"])) {
@@ -179,7 +181,8 @@ impl PartRelay {
         Some(())
     }
 
-    /// The gateway's own stream announces changes, at a rate that no server can raise.
+    /// Whether to forward a list change on this stream. If the gateway's own stream is open, it
+    /// announces the change instead, at a rate that no server can raise.
     fn passes_change(&self, notice: &'static str) -> bool {
         if notice == TOOLS_CHANGED {
             self.gate.sessions.catalog.outdate(self.server);
@@ -188,7 +191,7 @@ impl PartRelay {
         let stream = self.merged.clone().or_else(listener);
         match stream.filter(|stream| !stream.ended.is_cancelled()) {
             Some(stream) => {
-                // For tools it first checks that the client's list really differs.
+                // For tools, that stream itself detects whether the client's list differs.
                 stream
                     .changed
                     .lock()
@@ -233,8 +236,8 @@ impl PartRelay {
         }
     }
 
-    /// A client takes 401 and 404 for the end of its grant or session. If they concern only one
-    /// server, it gets this error instead.
+    /// A client takes 401 or 404 to mean that its whole grant or session has ended. If the status
+    /// concerns only one server, returns the error text to send instead.
     fn ended_part(&self, reply: &Reply) -> Option<&'static str> {
         if reply.status == StatusCode::NOT_FOUND
             && let Some((client, server)) = &self.sessions
@@ -252,7 +255,7 @@ impl PartRelay {
         is_gone.then_some("this server was removed from the grant")
     }
 
-    /// Whether a response may need a change. Most do not, and are not read again.
+    /// Whether a response may need rewriting. Most do not, and are not parsed again.
     fn may_change(&self, body: &[u8]) -> bool {
         self.bridged.is_some()
             || memmem::find(body, br#""error""#).is_some()
@@ -272,7 +275,7 @@ impl AnswerFilter for PartRelay {
             let text = format!("{}: {why}", self.prefix);
             return match &self.id {
                 Some(id) if !has_begun => reply::upstream_failed(200, id, &text).into(),
-                // A client that wanted the rest of a stream goes on without it.
+                // A client that tried to resume a stream continues without it.
                 Some(_) | None => Reply::empty(StatusCode::ACCEPTED).with(CONTENT_TYPE, EVENTS),
             };
         }
@@ -296,7 +299,7 @@ impl AnswerFilter for PartRelay {
         };
         let mut edits = JsonEdits::of(text);
         self.response(text, &mut edits);
-        // Clients may take any other status for a failure of all servers.
+        // Clients may treat any other status as a failure of all servers.
         if self.id.is_some() && reply.status.is_server_error() {
             reply.status = StatusCode::OK;
         }

@@ -17,11 +17,11 @@ use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR};
 
 /// The code for an unknown resource before 2026-07-28.
 const NOT_FOUND: i32 = -32_002;
-/// Qualified URIs that a session remembers, and the bytes of one.
+/// The most qualified URIs that a session remembers, and the size limit for one URI.
 const SUBSCRIPTIONS_MAX: usize = 256;
 const URI_BYTES_MAX: usize = 2048;
 
-/// The server that a request is for, the changes for it, and the name that a header must mirror.
+/// The target server, the edits to the request, and the name that `Mcp-Name` must mirror.
 pub(super) type RoutedRequest<'t> = (GrantPart, JsonEdits<'t>, Option<String>);
 
 fn renamed<'t>(
@@ -37,7 +37,7 @@ fn renamed<'t>(
     (part, edits, Some(own))
 }
 
-/// For a request that names a prompt at `path`.
+/// Routes a request that names a prompt at `path`.
 pub(super) async fn prompt<'t>(
     client: &AggregateClient,
     text: &'t str,
@@ -63,7 +63,7 @@ pub(super) async fn prompt<'t>(
     Ok(renamed(part, text, path, (&shown, own)))
 }
 
-/// For a request that names a URI at `path`. `parts` are those whose policy allows its method.
+/// Routes a request that names a URI at `path`. `parts` are those whose policy allows the method.
 pub(super) async fn resource<'t>(
     client: &AggregateClient,
     parts: &[GrantPart],
@@ -91,8 +91,9 @@ pub(super) async fn resource<'t>(
     Ok(renamed(part, text, path, (&shown, own)))
 }
 
-/// The server of a URI, and that server's own URI: the one that the URI names, or else the only one
-/// that has resources, that lists it, or that has a template for it.
+/// Finds the server of a URI, and returns it with that server's own form of the URI. A qualified
+/// URI names its server. Otherwise exactly one server must offer resources, list the URI, or have a
+/// template for it.
 pub(super) async fn owner_of_uri(
     client: &AggregateClient,
     parts: &[GrantPart],
@@ -169,7 +170,7 @@ pub(super) async fn owner_of_task(
     if let Some(part) = find() {
         return Ok(part);
     }
-    // It may have come through another node a moment ago.
+    // Another node may have recorded the task a moment ago.
     replica.catch_up().await.map_err(|_| Refusal::NoQuorum)?;
     find().ok_or(Refusal::NotHanded)
 }

@@ -19,13 +19,13 @@ pub(super) const CALL: &str = "tools_call";
 
 const LIMIT_DEFAULT: usize = 5;
 const LIMIT_MAX: usize = 20;
-/// Further tools that are only named.
+/// How many further matches are returned by name only.
 const MORE_NAMES: usize = 15;
-/// Definitions stop at this much for each that was asked for, but the first is always there.
+/// The size budget per requested definition. The first definition is always returned.
 const FOUND_BYTES_EACH: usize = 3 << 10;
 const QUERY_BYTES_MAX: usize = 1024;
 
-/// The two definitions, as an array.
+/// The definitions of the two tools, as a JSON array.
 pub(super) fn definitions(parts: &[GrantPart]) -> String {
     let servers = parts.iter().filter(|part| part.grant.policy.is_some());
     let servers = servers
@@ -71,14 +71,14 @@ pub(super) fn definitions(parts: &[GrantPart]) -> String {
     json!([call, find]).to_string()
 }
 
-/// A definition with its shown name.
+/// A tool's definition with the name that the client sees.
 pub(super) fn renamed(tool: &ShownTool) -> String {
     let mut edits = JsonEdits::of(&tool.text.json);
     edits.change(&["name"], |_| quoted(&tool.name));
     edits.finish()
 }
 
-/// What a model needs to call a tool.
+/// A tool's name, description and input schema: all that a model needs to call it.
 fn brief(tool: &ShownTool) -> String {
     let [description, schema] = ["description", "inputSchema"].map(|key| {
         edit::field(&tool.text.json, &[key])
@@ -88,7 +88,7 @@ fn brief(tool: &ShownTool) -> String {
     format!(r#"{{"name":{}{description}{schema}}}"#, quoted(&tool.name))
 }
 
-/// The definitions of the first tools, as far as there is room.
+/// The definitions of the first `limit` tools, as far as the size budget allows.
 fn fitting<'t>(found: impl Iterator<Item = &'t ShownTool>, limit: usize) -> Vec<String> {
     let (mut tools, mut bytes) = (Vec::new(), 0);
     for tool in found.take(limit) {
@@ -102,7 +102,7 @@ fn fitting<'t>(found: impl Iterator<Item = &'t ShownTool>, limit: usize) -> Vec<
     tools
 }
 
-/// Answers `tools_find`. Each server that the answer names a tool of gets a `list` record.
+/// Handles `tools_find`. Records a `list` for each server that has a tool in the response.
 pub(super) async fn find(
     client: &AggregateClient,
     arguments: Option<Value<'_>>,

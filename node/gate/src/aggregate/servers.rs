@@ -1,5 +1,5 @@
-//! Makes the call for one server: opens the client's session with it, and translates for a server
-//! that is older than its client.
+//! Builds the call for one server: opens the client's session with that server, and translates the
+//! request if the server's protocol version is older than the client's.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -33,17 +33,18 @@ use crate::sessions::merged::{
 };
 use crate::sessions::session::Session;
 
-/// For a server's session to open. A stdio server may have to be started for it.
+/// The timeout for opening a server session, which may include starting a stdio server.
 const OPEN_WITHIN: Duration = Duration::from_secs(30);
-/// For a server to say whether it speaks 2026-07-28. Some older ones never answer that.
+/// The timeout for `server/discover`. Some servers older than 2026-07-28 never respond to it.
 const DISCOVER_WITHIN: Duration = Duration::from_secs(5);
-/// For a server's own stream to open before the first call, which may cause a request on it.
+/// How long the first call waits for the server's stream, on which it may trigger a request.
 const STREAM_WITHIN: Duration = Duration::from_secs(2);
 const REOPEN_STREAM_AFTER: Duration = Duration::from_secs(5);
 const ENDED_AT_ONCE: usize = 16;
 
 const META: &str = "io.modelcontextprotocol/";
-/// From the next version on, a server may break off a response and expect its client to resume.
+/// The protocol version of shared sessions. In later versions, a server may break off a response
+/// and expect its client to resume.
 const SHARED_VERSION: Version = Version::V2025_06_18;
 
 /// An ID that no other request of the gateway has, as JSON.
@@ -83,7 +84,7 @@ fn own_headers(client: &AggregateClient, method: &'static str) -> HeaderMap {
     headers
 }
 
-/// Names the version that the server has chosen, which need not be the client's.
+/// Sets the protocol version header to the server's version, which may differ from the client's.
 fn set_version(headers: &mut Cow<'_, HeaderMap>, version: Option<&HeaderValue>) {
     match version {
         _ if headers.get(PROTOCOL_VERSION) == version => {}
@@ -92,7 +93,7 @@ fn set_version(headers: &mut Cow<'_, HeaderMap>, version: Option<&HeaderValue>) 
     }
 }
 
-/// Sends the client's own message on. `name` is what `Mcp-Name` must say now.
+/// Prepares the client's own message for forwarding. `name` is the new value of `Mcp-Name`.
 pub(super) async fn send_on(
     client: &AggregateClient,
     part: GrantPart,
@@ -104,7 +105,7 @@ pub(super) async fn send_on(
     Ok(Rewritten::Call(Box::new(part.grant), Box::new(call)))
 }
 
-/// The client's headers, with another `Mcp-Name` if it has sent one.
+/// The client's headers, with `Mcp-Name` replaced if the client sent it.
 pub(super) fn named<'c>(client: &'c AggregateClient, name: Option<&str>) -> Cow<'c, HeaderMap> {
     let mut headers = Cow::Borrowed(&client.headers);
     let name = name.filter(|_| client.era() == Era::Modern && headers.contains_key("mcp-name"));
@@ -146,7 +147,7 @@ pub(super) async fn prepare(
     Ok((call, relay))
 }
 
-/// Makes a request on the client's behalf, through all steps. Returns the response.
+/// Runs a request through the whole pipeline on the client's behalf, and returns the response.
 pub(super) async fn ask(
     client: &AggregateClient,
     part: &GrantPart,
@@ -169,7 +170,7 @@ pub(super) async fn ask(
     Ok(relay.end(reply, false))
 }
 
-/// Sends a message that passes without a record, in a session that is open or being opened.
+/// Sends an unrecorded message in a session that is open or being opened.
 async fn pass(
     client: &AggregateClient,
     grant: &Grant,
@@ -192,7 +193,7 @@ async fn pass(
     Box::pin(forward::pass(gate, &grant, call, &mut answer)).await
 }
 
-/// Sends such a message to every server of the client's session that `wants` it.
+/// Sends an unrecorded message to every open server of the client's session that `wants` selects.
 pub(super) async fn tell_all(
     client: &AggregateClient,
     (method, params): (&'static str, Option<&str>),
@@ -264,7 +265,7 @@ async fn initialize(
     Ok(opened)
 }
 
-/// Whether a server is called in the client's own era. If it cannot be reached, the call says so.
+/// Whether to call the server in the modern era. True if it is unreachable: the call reports that.
 pub(super) async fn speaks_modern(client: &AggregateClient, part: &GrantPart) -> bool {
     let (catalog, grant) = (&client.gate.sessions.catalog, &part.grant);
     let era = match catalog.era(grant.server, grant.server_revision) {
@@ -299,7 +300,7 @@ async fn find_era(client: &AggregateClient, part: &GrantPart) -> Option<Era> {
         .map(|()| Era::Legacy)
 }
 
-/// Clients share it unless they pass the server different headers.
+/// The session with older servers. A grant's clients share it unless they pass different headers.
 fn shared_session(client: &AggregateClient, part: &GrantPart) -> Arc<ClientSession> {
     let id = format!("shared-{}", hex(&client.passed_hash(part)));
     let (all, now) = (&client.gate.sessions.merged, client.gate.clock.moment());
@@ -321,8 +322,8 @@ fn shared_session(client: &AggregateClient, part: &GrantPart) -> Arc<ClientSessi
     })
 }
 
-/// A request of 2026-07-28 as one in a session that many clients share: without the version in
-/// `_meta`, and with an ID and a progress token that no other has.
+/// Translates a 2026-07-28 request for an older server's shared session: removes the version from
+/// `_meta`, and assigns a unique ID and progress token.
 fn for_older_server(
     gate: &Gate,
     body: String,
@@ -360,7 +361,7 @@ fn for_older_server(
     Ok((body, Some(bridged)))
 }
 
-/// A GET in a session with a server. `last_event` asks for the rest of a call's stream.
+/// Builds a GET in a server session. `last_event` resumes a call's stream.
 pub(super) fn get(
     client: &AggregateClient,
     server: &ServerSession,
@@ -382,7 +383,8 @@ pub(super) fn get(
     )
 }
 
-/// Joins a server's own stream to the client's, if the client listens and that is due.
+/// Merges a server's own stream into the client's, if the client is listening and the stream is due
+/// to be opened or reopened.
 pub(super) async fn listen(
     client: &AggregateClient,
     session: &Arc<ClientSession>,
@@ -416,8 +418,8 @@ pub(super) async fn listen(
     }
 }
 
-/// Takes a request for a stream through all steps, and passes its events on until either side ends.
-/// Returns whether it has opened. `ended` is told that too, at its end.
+/// Runs a stream request through the whole pipeline, and relays its events until either side ends.
+/// Returns whether the stream opened. `ended` is called with that flag when the stream ends.
 pub(super) async fn join(
     client: &AggregateClient,
     grant: &Grant,
@@ -471,7 +473,7 @@ pub(super) async fn join(
     has_opened.await.is_ok()
 }
 
-/// Ends the sessions with servers whose client has gone. A revoked grant sends nothing more.
+/// Ends the server sessions whose client has gone. Nothing is sent for a revoked grant.
 pub(super) async fn end_all(gate: &Arc<Gate>) {
     let end = |server: Arc<ServerSession>| async move {
         let (headers, session) = (HeaderMap::new(), server.opened.get()?.session.clone());

@@ -1,5 +1,5 @@
-//! The gateway's own stream. It tells a client when its lists change, and carries what servers send
-//! by themselves.
+//! The gateway's own notification stream. It tells a client when its lists change, and relays
+//! server-initiated messages.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -28,16 +28,16 @@ use crate::grants::{self, GrantPart};
 use crate::sessions::merged::MergedStream;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Of those checks, one in so many also looks at the servers' lists.
+/// One in this many checks also looks at the servers' tool lists.
 const LISTS_CHECKED_EVERY: u64 = 2;
-/// The least time between two notifications of changed lists.
+/// The minimum time between two list change notifications.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(5);
 const EVENTS_QUEUED: usize = 16;
-/// Resources and tasks of one `subscriptions/listen`.
+/// The most resources, and the most tasks, in one `subscriptions/listen`.
 const SUBSCRIBED_MAX: usize = 256;
 const SUBSCRIBE_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a client of 2026-07-28 calls each notification in its request.
+/// The request field by which a 2026-07-28 client subscribes to each notification.
 const LISTS: [(&str, &str); 3] = [
     ("toolsListChanged", TOOLS_CHANGED),
     ("promptsListChanged", PROMPTS_CHANGED),
@@ -62,7 +62,7 @@ fn begin(answer: &mut Answer) {
     answer.begin(head.with(CACHE_CONTROL, HeaderValue::from_static("no-cache")));
 }
 
-/// A GET: the rest of a call's stream, or the session's own stream, which replaces an older one.
+/// Handles a GET: resumes a call's stream, or opens the session's stream, replacing an older one.
 pub(super) async fn get(
     client: &AggregateClient,
     answer: &mut Answer,
@@ -149,7 +149,7 @@ pub(super) async fn listen(
     Ok(Reply::empty(StatusCode::OK))
 }
 
-/// What a client wants to hear of from one server.
+/// A client's subscriptions at one server.
 struct PartSubscription {
     part: GrantPart,
     /// The key in `notifications`, the client's URI or task ID, and the server's.
@@ -247,7 +247,7 @@ impl PartSubscription {
     }
 }
 
-/// In the modern era a notification names the request that wanted it.
+/// Builds a notification event. In the modern era it carries the ID of the subscribing request.
 fn notice(client: &AggregateClient, method: &str, members: &str) -> Bytes {
     let params = client.asker.id.as_ref().map(|id| {
         let id = id.token();
@@ -300,7 +300,7 @@ async fn follow(
     }
 }
 
-/// Digests of what a client was last told of.
+/// Digests of the servers and tools that a client was last notified of.
 #[derive(Default)]
 struct ListWatch {
     servers: Option<u64>,
@@ -309,11 +309,11 @@ struct ListWatch {
 }
 
 impl ListWatch {
-    /// Notes the lists that have changed. None ends the stream.
+    /// Marks the lists that have changed. Returns `None` if the stream must end.
     async fn check(&mut self, client: &AggregateClient, stream: &MergedStream) -> Option<()> {
         let gate = &client.gate;
         let parts = grants::parts(&gate.replica, &client.whole).ok()?;
-        // A client that only listens never refreshes, so nobody else would check its account.
+        // A client that only listens never refreshes its token, so check its account here.
         if let Some((under, until)) = client.whole.sign_in()
             && until <= gate.replica.now()
             && !gate.servers.broker.confirm(under.id).await

@@ -27,7 +27,7 @@ use crate::tool_poll::{self, SurveyTerms, SurveyedList};
 /// What a node knows of one server's tools.
 #[derive(Debug)]
 pub struct ListStatus {
-    /// How many the server has listed, and how long ago.
+    /// The number of tools that the server listed, and the age of the list.
     pub list: Option<(usize, Duration)>,
     /// Why the last attempt failed.
     pub failure: Option<String>,
@@ -47,7 +47,7 @@ pub fn list_status(gate: &Gate, state: &State, part: &tollbook_state::Grant) -> 
     }
 }
 
-/// A server that can tell its callers apart has a list for each grant.
+/// The catalog key for a part. A server that can distinguish its callers has one list per grant.
 pub(super) fn key(client: &AggregateClient, part: &GrantPart) -> CatalogKey {
     let grant = &part.grant;
     let is_personal = !grant.upstream.passed().is_empty()
@@ -63,8 +63,8 @@ pub(super) fn key(client: &AggregateClient, part: &GrantPart) -> CatalogKey {
     }
 }
 
-/// Asks, all at once, the servers whose list is older than `age_max`. Waits for none of them longer
-/// than `wait_max`, and not at all for one that has failed before.
+/// Concurrently refreshes the lists that are older than `age_max`. Waits at most `wait_max`, and
+/// does not wait for a server that has failed before.
 pub(super) async fn refresh(
     client: &AggregateClient,
     parts: &[GrantPart],
@@ -74,7 +74,7 @@ pub(super) async fn refresh(
     let (gate, now) = (&client.gate, client.gate.clock.moment());
     let keys: Vec<CatalogKey> = parts.iter().map(|part| key(client, part)).collect();
     let mut waits = Vec::new();
-    // Without a policy nothing of a server is shown, so it is not asked.
+    // A server without a policy shows no tools, so it is not queried.
     for (part, key) in parts
         .iter()
         .zip(&keys)
@@ -136,7 +136,7 @@ fn stored(surveyed: SurveyedList) -> ServerList {
     }
     ServerList {
         hash: array_hash(tools.iter().map(|tool| &*tool.text)),
-        // The words for search take about as much room as the definitions.
+        // The search terms take about as much memory as the definitions.
         bytes: surveyed.greeting.len()
             + tools
                 .iter()
@@ -158,14 +158,14 @@ fn array_hash<'t>(definitions: impl Iterator<Item = &'t ToolText>) -> [u8; 32] {
     hash.chain_update("]").finalize().into()
 }
 
-/// One tool as a client is shown it. Its definition still has the server's own name.
+/// One tool that a client can see. Its definition still has the server's own name for it.
 #[derive(Debug)]
 pub(super) struct ShownTool {
     pub(super) name: String,
     pub(super) text: Arc<ToolText>,
 }
 
-/// What a client sees of one server.
+/// The tools of one server that a client can see.
 #[derive(Debug)]
 pub(super) struct ServerView {
     pub(super) part: GrantPart,
@@ -239,7 +239,7 @@ fn view(
 ) -> ServerView {
     let tools = accepted.into_iter().filter_map(|(own, text)| {
         let name = shown_name(&part.prefix, own);
-        // Of two tools with one shown name, a call could mean either.
+        // Hide tools whose shown names collide, because a call could mean either of them.
         let is_unique = list.by_hash.get(&name_hash(own)) != Some(&None)
             || hash_in(&name).is_none()
                 && list.tools.iter().filter(|it| it.name == own).count() == 1;
@@ -295,7 +295,8 @@ pub(super) async fn record<'v>(
     Ok(recorded)
 }
 
-/// A digest of the grant's servers and policies. With `known`, also of all that decides its tools.
+/// A digest of the grant's servers and policies. With `known`, it also covers everything else that
+/// determines the grant's tools.
 pub(super) fn digest(gate: &Gate, parts: &[GrantPart], known: &[KnownList]) -> u64 {
     let mut hasher = DefaultHasher::new();
     gate.replica.read(|state| {

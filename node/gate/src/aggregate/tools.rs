@@ -21,9 +21,9 @@ use crate::forward;
 use crate::grants::GrantPart;
 use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR, ServerList};
 
-/// Stands in for the tools of a server that lists none before its user has connected an account.
+/// A placeholder tool for a server that lists no tools until the user has connected an account.
 const CONNECT: &str = "connect_account";
-/// A call uses a cached list of any age, unless that lacks its tool.
+/// A call uses a cached list of any age, unless the list lacks the tool.
 const ANY_AGE: Duration = Duration::from_hours(24);
 
 /// The merged list, or the two tools of the search endpoint.
@@ -48,7 +48,7 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
     let known = tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
     let digest = tool_lists::digest(gate, &parts, &known);
     let (mut views, mut left_out) = tool_lists::views(client, parts, known).await?;
-    // The largest lists are the ones that do not fit.
+    // If the response would be too large, leave out the largest lists.
     let bytes = |view: &tool_lists::ServerView| -> usize {
         view.tools
             .iter()
@@ -99,7 +99,7 @@ fn connect_tool(part: &GrantPart) -> (String, String) {
     (name, tool.to_string())
 }
 
-/// Rewrites a call for the server that its name begins with.
+/// Rewrites a call for the server whose prefix begins the tool name.
 pub(super) async fn call(
     client: &AggregateClient,
     message: &Message,
@@ -179,7 +179,8 @@ async fn cached(
     Some(known.into_iter().next()?.list?.0)
 }
 
-/// The name whose hash this is. Hidden tools count, so that calling one is recorded as a denial.
+/// Resolves a name hash to a tool name. Includes hidden tools, so that calling one is recorded as a
+/// denial.
 async fn unhashed(client: &AggregateClient, part: &GrantPart, hash: &str) -> Option<String> {
     for age_max in [ANY_AGE, Duration::ZERO] {
         let list = cached(client, part, age_max).await?;
@@ -190,7 +191,7 @@ async fn unhashed(client: &AggregateClient, part: &GrantPart, hash: &str) -> Opt
     None
 }
 
-/// Adds the `Mcp-Param-*` headers, which a client of `tools_call` cannot know of.
+/// Adds the `Mcp-Param-*` headers, which a client of `tools_call` cannot know about.
 async fn mirror_arguments(
     client: &AggregateClient,
     part: &GrantPart,
@@ -217,7 +218,7 @@ async fn mirror_arguments(
     Some(())
 }
 
-/// Answers the stand-in. None if the server has a tool of that name, or needs no account.
+/// Handles the placeholder tool. `None` if the server has a tool of that name, or needs no account.
 async fn connect(client: &AggregateClient, part: &GrantPart) -> Option<Reply> {
     let (prefix, era) = (&part.prefix, client.era());
     if let Err(Refusal::NoToken(why)) = forward::get_credentials(&client.gate, &part.grant).await {

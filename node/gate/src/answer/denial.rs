@@ -9,9 +9,9 @@ use tollbook_state::{Denial, DenialHint, DeniedBy, Micros};
 
 const DAY_US: u64 = 86_400_000_000;
 
-/// The rule's message, or its name, and what the agent can do.
+/// The first text of a denial: the rule's message or name, and the state of any approval.
 pub(crate) fn told(denial: &Denial) -> String {
-    // Programs write an empty text where they have none.
+    // Generated policies may have an empty string in place of a missing message.
     let message = denial
         .message
         .as_ref()
@@ -47,7 +47,7 @@ pub(crate) fn told(denial: &Denial) -> String {
     format!("[POLICY DENIED] {message}{more}")
 }
 
-/// What to change or wait for, and the id by which an administrator finds the call.
+/// The second text of a denial: what to change or wait for, and the call ID for an administrator.
 pub(crate) fn advice(denial: &Denial) -> String {
     let advice = match (denial.reason, &denial.hint, denial.by) {
         (Some("ask"), ..) => {
@@ -92,7 +92,7 @@ pub(crate) fn advice(denial: &Denial) -> String {
     format!("The call did not run. {advice} Call ID: {call}")
 }
 
-/// With its date where that is a day or more away.
+/// Formats a time, with its date if it is a day or more away.
 fn clock_time(time: Micros, now: Micros) -> String {
     let format = if time.0.saturating_sub(now.0) < DAY_US {
         "%H:%M"

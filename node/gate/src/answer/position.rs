@@ -10,24 +10,23 @@ use tollbook_mcp::sse::{Event, one_reading, with_data};
 use tollbook_mcp::with_meta;
 use tollbook_state::command::CallId;
 
-/// The member of a result's `_meta`.
+/// The key in a result's `_meta`.
 const KEY: &str = "tollbook/record";
 
-/// Of the record of a call's verdict.
+/// The position in the audit log of the record that has a call's decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
-    /// The book's origin.
+    /// The log ID.
     pub(crate) log: Arc<str>,
-    /// The call.
     pub(crate) call: CallId,
-    /// Index of the record.
+    /// The record's index.
     pub(crate) index: u64,
-    /// Hash of its frame, and so of all that was in the book before it.
+    /// The hash of the record's frame, which also covers the whole audit log before it.
     pub(crate) frame: [u8; 32],
 }
 
 impl Position {
-    /// The response with this in its result; none where it has no result.
+    /// Adds this position to a response's result. Returns `None` if the response has no result.
     pub(crate) fn tell(&self, response: &[u8]) -> Option<Vec<u8>> {
         let value = serde_json::json!({
             "call": Uuid::from_bytes(self.call.0).to_string(),
@@ -38,7 +37,7 @@ impl Position {
         with_meta(response, KEY, &value.to_string())
     }
 
-    /// The same for an event whose data is the response.
+    /// Like `tell`, for an event whose data is the response.
     pub(crate) fn tell_in(&self, mut event: Event) -> Event {
         let told = event.data.as_deref().and_then(|data| self.tell(data));
         if let Some(response) = told {

@@ -18,15 +18,15 @@ use tollbook_state::command::CallId;
 use tollbook_upstream::headers::is_event_stream;
 use tollbook_upstream::jws::{JwsKey, sha256_hex};
 
-/// Asks for a receipt in a request, and carries it in a response.
+/// The header that requests a receipt, and that carries it in the response.
 pub(crate) const RECEIPT: HeaderName = HeaderName::from_static("tollbook-receipt");
 /// The `typ` of a receipt.
 pub const RECEIPT_TYPE: &str = "tollbook-receipt+jwt";
 
-/// What a receipt says.
+/// The claims of a signed receipt.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ReceiptClaims {
-    /// The audit log's origin.
+    /// The log ID.
     pub iss: String,
     /// When the request arrived, in seconds since the Unix epoch.
     pub iat: u64,
@@ -39,9 +39,9 @@ pub struct ReceiptClaims {
     /// The index of its outcome record. A denied call has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome_record: Option<u64>,
-    /// Of the request's body, as the client sent it.
+    /// The hash of the request body, as the client sent it.
     pub request_sha256: String,
-    /// Of the JSON-RPC response, as the client receives it.
+    /// The hash of the JSON-RPC response, as the client receives it.
     pub response_sha256: String,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct ReceiptDraft {
     seconds: u64,
     is_taken: AtomicBool,
     pub(crate) request_sha256: OnceLock<String>,
-    /// With its index and the hash of its frame.
+    /// The call ID, the intent's index and the hash of its frame.
     pub(crate) intent: OnceLock<(CallId, u64, [u8; 32])>,
     pub(crate) outcome: OnceLock<u64>,
 }
@@ -71,7 +71,7 @@ impl ReceiptDraft {
         }
     }
 
-    /// True only the first time: a receipt is about one call.
+    /// Returns true only the first time, because a receipt covers one call.
     pub(crate) fn take(&self) -> bool {
         !self.is_taken.swap(true, Ordering::Relaxed)
     }

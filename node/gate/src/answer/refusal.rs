@@ -16,14 +16,14 @@ use crate::answer::upstream_error::{Ran, Trouble};
 use crate::sender::SenderFault;
 
 const NOT_RUN: &str = "not run: another call in the batch was denied";
-/// Seconds after which a refusal that time may heal is worth another try.
+/// The `Retry-After` value in seconds for transient rejections.
 const RETRY_AFTER_S: u32 = 1;
-/// Statuses that the legacy era is not shown. Some official clients end their whole session over
-/// any but 2xx, and nobody reads why; 401 and 404 mean something like that, and stay.
+/// Statuses that legacy-era clients are not sent. Some official clients end their whole session on
+/// any status but 2xx, without reading the error. 401 and 404 do mean that it has ended, and stay.
 const TOLD_IN_THE_MESSAGE: [u16; 5] = [400, 413, 429, 502, 503];
 
-/// What a request is told that is refused before it is read: one sentence for who set up what
-/// stands between, since nothing else says that it was the gate.
+/// Plain-text bodies for requests that are rejected before parsing. They address the operator of a
+/// proxy in between, who cannot otherwise tell that the gateway rejected the request.
 const HOST_UNKNOWN: &str =
     "This host name is not allowed. The gateway's operator can add it to `http.allowed_hosts`.";
 const METHOD_NOT_ALLOWED: &str = "This endpoint expects MCP messages to be sent with POST.";
@@ -34,18 +34,19 @@ const PATH_UNKNOWN: &str =
 const VERSION_UNSUPPORTED: &str = "The gateway requires HTTP/1.1, including from a reverse proxy \
                                    in front of it (nginx: `proxy_http_version 1.1;`).";
 
-/// Why a call was not carried out, or its result is not shown. One row each in `row`.
+/// The reason why a call was not run, or why its result is not returned. `shown` maps each variant
+/// to a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// The body did not come in time.
+    /// The body did not arrive in time.
     BodyLate,
     /// The body is larger than `limits.body_bytes`.
     BodyTooLarge { limit: usize },
-    /// `limits.calls` are on their way.
+    /// `limits.calls` calls are already in flight.
     Busy,
-    /// The client has cancelled the request, and wants no answer.
+    /// The client has cancelled the request, and expects no response.
     Cancelled,
-    /// The machine's clock jumped against elapsed time.
+    /// The wall clock jumped relative to the monotonic clock.
     ClockJumped,
     /// The policy, or a limit, denies this `tools/call`.
     Denied {
@@ -53,101 +54,100 @@ pub(crate) enum Refusal {
         advice: String,
         position: Option<Box<Position>>,
     },
-    /// Below the disk reserve.
+    /// Free disk space is below the reserve.
     DiskFull,
     /// This node is stopping.
     Draining,
-    /// The headers do not fit the message, or may not stand at all.
+    /// The headers do not match the message, or are not allowed.
     HeaderFault(HeaderFault),
-    /// A header that decides who asks, or for which host, stands twice.
+    /// A header that identifies the caller or the host appears twice.
     HeaderRepeated { name: &'static str },
-    /// `Host` is not one of ours.
+    /// `Host` is not an allowed host.
     HostUnknown,
-    /// A tool that the policy hides.
+    /// The policy hides this tool.
     Hidden { tool: String },
-    /// How long the body is, is said in two ways.
+    /// The body length is specified in two ways.
     LengthTwofold,
-    /// What the upstream sent as a list of tools cannot be filtered, so it is not shown.
+    /// The upstream server's tool list cannot be filtered, so it is not returned.
     ListUnreadable,
-    /// The strict profile or the protocol refuses the message.
+    /// The message violates the strict JSON profile or the protocol.
     Malformed(Malformed),
     /// The policy denies this method.
     MethodDenied { method: String, advice: String },
-    /// Not a method of HTTP that this path knows in this era.
+    /// This path does not support the HTTP method in this era.
     MethodNotAllowed { allow: &'static str },
-    /// A credential that the server needs is not kept, or does not open on this node.
+    /// A credential that the server needs is not stored, or cannot be decrypted on this node.
     NoCredential,
     /// The call must be captured, and this node cannot encrypt payloads.
     NoPayloadKey,
-    /// No quorum answered, or the ledger is full.
+    /// No quorum responded, or the ledger is full.
     NoQuorum,
     /// A request or a receipt must be signed, and this node has no key for that.
     NoSigningKey,
-    /// The server wants a token of an issuer, and there is none.
+    /// The server requires an OAuth token, and none is available.
     NoToken(NoToken),
-    /// A task, or a request's state, that the server gave to another grant, or to none.
+    /// The server did not issue this task or request state to this grant.
     NotHanded,
     /// Another call of the same batch is denied.
     NotRun,
-    /// `Origin` is not one of ours.
+    /// `Origin` is not an allowed origin.
     OriginForbidden,
-    /// The grant's budget of refusals is spent.
+    /// The grant has used up its budget of rejected requests.
     OverBudget,
     /// The intent was not committed, or could not be sent, within the admit deadline.
     PastAdmit,
     /// No such path.
     PathUnknown,
-    /// A JSON-RPC response to a request that was not let through.
+    /// A JSON-RPC response to a server request that the gateway did not forward.
     ResponseUnasked,
     /// No such server, or not this grant's.
     ServerUnknown,
     /// No such session, or not this grant's.
     SessionUnknown,
-    /// The revisions changed under the call too often.
+    /// The grant, policy or server changed during the call's evaluation too many times.
     Stale,
-    /// No, a bad, an expired or a revoked token.
+    /// The token is missing, invalid, expired or revoked.
     Unauthenticated(Unauthenticated),
-    /// The server was sent the call, and has no answer that can be passed on.
+    /// The call was sent, but the server gave no response that can be forwarded.
     Unanswered(Trouble),
-    /// Said in the place of a server that knows no HTTP: it did not hear of the message.
+    /// An HTTP error on behalf of a server that does not speak HTTP. The message was not sent to
+    /// it.
     Unheard { status: u16, text: &'static str },
-    /// Nothing was sent, for a reason that only an operator can mend.
+    /// Nothing was sent, for a reason that only an operator can fix.
     Unsent { why: &'static str },
     /// No server of the grant has a tool, prompt or resource of this name.
     UnknownName { code: i32, text: String },
-    /// The call may have run and nobody can say how it ended.
+    /// The call may have run, and its outcome is unknown.
     Unsettled,
-    /// As `Unanswered`, of what runs nothing and may be asked again.
+    /// Like `Unanswered`, for a request that runs nothing and is safe to retry.
     UpstreamBroken(Trouble),
     /// The upstream was not reached; nothing was sent.
     UpstreamDown,
-    /// The upstream refused the gate itself: its credential, or its address.
+    /// The upstream server rejected the gateway's own credential or address.
     UpstreamRefused { status: u16 },
     /// Not HTTP/1.1.
     VersionUnsupported,
 }
 
-/// Why a token is not accepted. The client is told only about a fault of the sender.
+/// The reason why a token is not accepted. The client is told only about a `Sender` fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Unauthenticated {
-    /// Past its expiry.
     Expired,
-    /// Not of the form of a grant token.
+    /// Not in the format of a grant token.
     Malformed,
     /// No `Authorization` header.
     Missing,
     /// Not valid yet.
     NotYet,
-    /// Revoked.
     Revoked,
-    /// The sender lacks a proof. With the grant, if its token was valid.
+    /// The sender lacks a required proof. Includes the grant if the token was valid.
     Sender(SenderFault, Option<GrantId>),
-    /// No such grant, or not its secret.
+    /// No such grant, or the wrong secret.
     Unknown,
 }
 
 impl Unauthenticated {
-    /// The word in the log.
+    /// The reason as it is logged.
     pub(crate) fn reason(self) -> &'static str {
         match self {
             Self::Expired => "expired",
@@ -160,7 +160,7 @@ impl Unauthenticated {
         }
     }
 
-    /// The grant whose valid token the wrong sender has presented.
+    /// The grant, if the wrong sender presented its valid token.
     pub(crate) const fn grant(self) -> Option<GrantId> {
         if let Self::Sender(_, grant) = self {
             grant
@@ -170,19 +170,18 @@ impl Unauthenticated {
     }
 }
 
-/// Whom an answer is for: what of the request could be read.
+/// The parts of a request that are needed to respond to it, as far as they could be parsed.
 #[derive(Clone, Debug)]
 pub(crate) struct Asker {
-    /// The request's JSON-RPC id; none where it could not be read.
+    /// The request's JSON-RPC ID. `None` if it could not be parsed.
     pub(crate) id: Option<Id>,
-    /// How the request was made.
     pub(crate) era: Era,
-    /// Whether an answer is waited for. Not with a notification, nor with a response.
+    /// Whether the client expects a response. False for a notification or a response.
     pub(crate) waits: bool,
 }
 
 impl Asker {
-    /// Nothing could be read.
+    /// For a request of which nothing could be parsed.
     pub(crate) const UNREAD: Self = Self {
         id: None,
         era: Era::Legacy,
@@ -191,18 +190,18 @@ impl Asker {
 }
 
 impl Refusal {
-    /// A method that an endpoint does not take in the legacy era.
+    /// An HTTP method that the endpoint does not support in the legacy era.
     pub(crate) const NOT_IN_LEGACY: Self = Self::MethodNotAllowed {
         allow: "GET, POST, DELETE",
     };
-    /// The modern era has one method.
+    /// The modern era supports only POST.
     pub(crate) const NOT_IN_MODERN: Self = Self::MethodNotAllowed { allow: "POST" };
-    /// A GET where the policy opens no stream of events.
+    /// A GET for which the policy allows no event stream.
     pub(crate) const NO_STREAM: Self = Self::MethodNotAllowed {
         allow: "POST, DELETE",
     };
 
-    /// What the client gets.
+    /// The response that the client receives.
     pub(crate) fn reply(&self, asker: &Asker) -> Reply {
         let reply = self.shown(asker);
         let is_told = TOLD_IN_THE_MESSAGE.contains(&reply.status.as_u16());
@@ -215,19 +214,20 @@ impl Refusal {
                 status: StatusCode::OK,
                 ..reply
             },
-            // Nobody reads an answer to it, but the session would end all the same.
+            // The client reads no response to this, but an error status would end its session.
             (None, false) => Reply::empty(StatusCode::ACCEPTED),
             (None, true) => reply,
         }
     }
 
-    /// Whether the answer is a message that names its request, if that can still be read.
+    /// Whether the response is a JSON-RPC error that should carry the request's ID, if it can be
+    /// parsed.
     pub(crate) fn names_its_request(&self) -> bool {
         let status = self.shown(&Asker::UNREAD).status.as_u16();
         TOLD_IN_THE_MESSAGE.contains(&status) && *self != Self::LengthTwofold
     }
 
-    /// Whether the request does not even say which revision's rules hold.
+    /// Whether the request is too broken to tell which protocol version applies.
     fn is_of_no_revision(&self) -> bool {
         matches!(
             self,
@@ -334,7 +334,7 @@ impl Refusal {
             Self::Unheard { status, text: "" } => {
                 plain(StatusCode::from_u16(*status).unwrap_or(StatusCode::BAD_REQUEST))
             }
-            // Clients that try the modern era first go by the status and by this code.
+            // Clients that try the modern era first rely on the status and on this code.
             Self::Unheard { status, text } => {
                 let id = id.filter(|_| asker.era == Era::Legacy);
                 reply::error(*status, id, -32_000, text, None).into()
@@ -368,7 +368,7 @@ impl Refusal {
         )
     }
 
-    /// The word for this refusal in metrics and in aggregated records.
+    /// The label for this rejection in metrics and in aggregated records.
     pub(crate) fn label(&self) -> &'static str {
         match self {
             Self::BodyLate => "body_late",
@@ -416,7 +416,7 @@ impl Refusal {
         }
     }
 
-    /// Whether this counts against the grant's budget of refusals.
+    /// Whether this counts against the grant's budget of rejected requests.
     pub(crate) fn is_charged(&self) -> bool {
         matches!(
             self,
@@ -424,7 +424,8 @@ impl Refusal {
         ) || self.is_malformed()
     }
 
-    /// Whether it is the message itself that was refused: recorded as a count, not one by one.
+    /// Whether the message itself was invalid. Such rejections are recorded as counts, not one by
+    /// one.
     pub(crate) fn is_malformed(&self) -> bool {
         matches!(
             self,
@@ -455,18 +456,18 @@ fn denied(era: Era, id: &Id, texts: [&str; 2], position: Option<&Position>) -> R
     }
 }
 
-/// What became of a call that the server was sent.
+/// The error response for a call that was sent to the server.
 fn unanswered(asker: &Asker, trouble: &Trouble) -> Reply {
     let code = match trouble.ran() {
         Ran::No => reply::UPSTREAM,
         Ran::Perhaps | Ran::Yes => reply::UNANSWERED,
     };
-    // Without an id nobody reads a message.
+    // Without an ID, the client does not read the JSON-RPC error, so use the status.
     let status = if asker.id.is_some() { 200 } else { 504 };
     told(asker, trouble, status, (code, &trouble.of_call()))
 }
 
-/// The same for what may be asked again.
+/// Like `unanswered`, for a request that is safe to retry.
 fn broken(asker: &Asker, trouble: &Trouble) -> Reply {
     told(asker, trouble, 502, (reply::UPSTREAM, &trouble.to_string()))
 }
@@ -483,7 +484,7 @@ fn told(asker: &Asker, trouble: &Trouble, status: u16, said: (i32, &str)) -> Rep
     made.into()
 }
 
-/// The server's fault, and nothing ran.
+/// The error response for a server failure in which nothing ran.
 fn upstream(id: Option<&Id>, why: &str) -> Reply {
     reply::error(
         502,
@@ -511,7 +512,7 @@ pub(crate) fn no_oauth() -> Reply {
     Reply::json(StatusCode::NOT_FOUND, &br#"{"error":"not_found"}"#[..])
 }
 
-/// Headers of the answer to every request.
+/// Adds the headers that every response has.
 pub(crate) fn common_headers(headers: &mut HeaderMap) {
     headers.insert(
         http::header::X_CONTENT_TYPE_OPTIONS,

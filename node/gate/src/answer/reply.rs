@@ -22,27 +22,26 @@ use tollbook_upstream::headers::is_event_stream;
 
 use super::receipt::ReceiptDraft;
 
-/// How many chunks of a streamed reply wait for a slow client before the upstream is read no
-/// further.
+/// How many chunks of a streamed response are queued for a slow client before the gateway stops
+/// reading from the upstream server.
 const CHUNKS: usize = 16;
 
-/// After this time without a word a stream of events gets a comment, which clients pass over:
-/// proxies and firewalls close connections that are quiet for a minute or so.
+/// After this much idle time an event stream gets a comment, which clients ignore. Proxies and
+/// firewalls close connections that are idle for a minute or so.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(15);
 
-/// An answer to one request.
+/// The response to one request.
 #[derive(Debug)]
 pub(crate) struct Reply {
-    /// HTTP status.
     pub(crate) status: StatusCode,
-    /// Headers beside those that the server adds.
+    /// Headers in addition to those that the HTTP server adds.
     pub(crate) headers: HeaderMap,
-    /// The body, or its end where a stream has begun.
+    /// The body, or its last part if a stream has begun.
     pub(crate) body: Bytes,
 }
 
 impl Reply {
-    /// A reply without a body.
+    /// A response without a body.
     pub(crate) fn empty(status: StatusCode) -> Self {
         Self {
             status,
@@ -51,7 +50,7 @@ impl Reply {
         }
     }
 
-    /// A sentence for people.
+    /// A plain-text response.
     pub(crate) fn text(status: StatusCode, text: &str) -> Self {
         let plain = HeaderValue::from_static("text/plain; charset=utf-8");
         Self::empty(status)
@@ -59,7 +58,7 @@ impl Reply {
             .body(format!("{text}\n"))
     }
 
-    /// A JSON reply.
+    /// A JSON response.
     pub(crate) fn json(status: StatusCode, body: impl Into<Bytes>) -> Self {
         Self::empty(status).with(CONTENT_TYPE, JSON).body(body)
     }
@@ -79,12 +78,12 @@ impl Reply {
     }
 }
 
-/// The call's end of an answer. The client reads at the other end and may be gone at any time,
-/// which stops nothing here. Few answers are streams, so only those have a channel for one.
+/// The sending half of a response, held by the call. The client may disconnect at any time, which
+/// does not stop the call. Few responses are streams, so only those get a channel for chunks.
 #[derive(Debug)]
 pub(crate) struct Answer {
     state: AnswerState,
-    /// The request to the server that it answers, for the call's trace.
+    /// The upstream request, for the call's trace.
     pub(crate) upstream: Option<TracedUpstream>,
     /// Set if the client does not talk to the server's own endpoint.
     pub(crate) filter: Option<Box<dyn AnswerFilter>>,
@@ -92,35 +91,35 @@ pub(crate) struct Answer {
     pub(crate) receipt: Option<Arc<ReceiptDraft>>,
 }
 
-/// Turns what a server's own endpoint would send into what a client of all servers gets.
+/// Converts the response of a server's own endpoint into one for the aggregate endpoint.
 pub(crate) trait AnswerFilter: std::fmt::Debug + Send + Sync {
-    /// Whole events of a stream.
+    /// Filters complete events of a stream.
     fn events(&self, raw: &[u8]) -> Bytes;
-    /// The whole reply, or the end of a stream that has begun.
+    /// Filters the whole response, or the end of a stream that has begun.
     fn end(&self, reply: Reply, has_begun: bool) -> Reply;
 }
 
 #[derive(Debug)]
 enum AnswerState {
-    /// Locked only to be told that the client is gone.
+    /// Nothing has been sent yet. The mutex is locked only to poll for a client disconnect.
     Awaited(Mutex<oneshot::Sender<ReplyStart>>),
     /// A stream has begun.
     Begun(mpsc::Sender<Bytes>),
 }
 
-/// The client's end of an answer.
+/// The receiving half of a response, held by the client's connection.
 #[derive(Debug)]
 pub(crate) struct Pending(oneshot::Receiver<ReplyStart>);
 
 #[derive(Debug)]
 struct ReplyStart {
     reply: Reply,
-    /// What comes after it, where that is a stream.
+    /// The chunks that follow, if the response is a stream.
     chunks: Option<mpsc::Receiver<Bytes>>,
 }
 
 impl Answer {
-    /// Both ends of one answer.
+    /// Creates both halves of one response.
     pub(crate) fn pair() -> (Self, Pending) {
         let (head, pending) = oneshot::channel();
         (
@@ -134,8 +133,8 @@ impl Answer {
         )
     }
 
-    /// Begins a streamed answer. What `begin` was given stands: status and headers of the reply
-    /// that `finish` gets are then ignored, its body is the stream's end.
+    /// Begins a streamed response with the status and headers of `reply`. `finish` then ignores the
+    /// status and headers that it gets, and sends only the body, as the end of the stream.
     pub(crate) fn begin(&mut self, reply: Reply) {
         if self.begun() {
             return;
@@ -143,18 +142,18 @@ impl Answer {
         let (sender, chunks) = mpsc::channel(CHUNKS);
         let before = std::mem::replace(&mut self.state, AnswerState::Begun(sender));
         if let AnswerState::Awaited(head) = before {
-            // An error here says that the client is gone, which stops nothing.
+            // An error only means that the client is gone, which does not stop the call.
             let chunks = Some(chunks);
             drop(head.into_inner().send(ReplyStart { reply, chunks }));
         }
     }
 
-    /// Whether a streamed answer has begun.
+    /// Whether a streamed response has begun.
     pub(crate) fn begun(&self) -> bool {
         matches!(self.state, AnswerState::Begun(_))
     }
 
-    /// A reply as the end of this answer: an event, where a stream has begun.
+    /// Prepares `reply` to end this response: wraps its body in an event if a stream has begun.
     pub(crate) fn shape(&self, reply: Reply) -> Reply {
         if !self.begun() || reply.body.is_empty() {
             return reply;
@@ -163,8 +162,8 @@ impl Answer {
         reply.body(event)
     }
 
-    /// Passes one chunk on, waiting for a slow client. False: the client is gone, or no stream has
-    /// begun that it could be part of.
+    /// Sends one chunk, waiting for a slow client. Returns false if the client is gone, or if no
+    /// stream has begun.
     pub(crate) async fn chunk(&self, mut bytes: Bytes) -> bool {
         if let Some(filter) = &self.filter {
             bytes = filter.events(&bytes);
@@ -184,7 +183,7 @@ impl Answer {
         }
     }
 
-    /// Ends the answer.
+    /// Completes the response.
     pub(crate) async fn finish(self, mut reply: Reply) {
         if let Some(filter) = &self.filter {
             reply = filter.end(reply, self.begun());
@@ -204,7 +203,7 @@ impl Answer {
 }
 
 impl Pending {
-    /// Waits for the head. `None`: the call ended without an answer (it panicked).
+    /// Waits for the response headers. `None` if the call panicked before it responded.
     pub(crate) async fn response(self) -> Option<Response<AnswerBody>> {
         let ReplyStart { reply, chunks } = self.0.await.ok()?;
         let is_events = reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
@@ -219,16 +218,16 @@ impl Pending {
     }
 }
 
-/// The body of a response: bytes at hand, then chunks as they come.
+/// The body of a response: buffered bytes, then chunks as they arrive.
 #[derive(Debug)]
 pub(crate) struct AnswerBody {
     whole: Option<Bytes>,
     chunks: Option<mpsc::Receiver<Bytes>>,
-    /// Of life, in a stream of events.
+    /// Keep-alive comments, for an event stream.
     signs: Option<Signs>,
 }
 
-/// Comments in a stream of events whenever nothing else was written for [`KEEP_ALIVE_EVERY`].
+/// Emits a comment in an event stream whenever nothing was written for [`KEEP_ALIVE_EVERY`].
 #[derive(Debug)]
 struct Signs {
     due: Pin<Box<Sleep>>,
@@ -242,7 +241,7 @@ impl Signs {
         Self {
             due: Box::pin(sleep(KEEP_ALIVE_EVERY)),
             written: Instant::now(),
-            // As after an event: nothing has begun.
+            // Start as if an event had just ended.
             end: *b"\n\n\n",
         }
     }
@@ -261,8 +260,8 @@ impl Signs {
             ready!(self.due.as_mut().poll(context));
             let due = self.written + KEEP_ALIVE_EVERY;
             let is_due = due <= Instant::now();
-            // Within an event it must not bring the blank line that would end it, and within a line
-            // it must not stand at all: what another node passes on comes in any pieces.
+            // Inside an event, the comment must not add the blank line that would end it. Inside a
+            // line, no comment is possible. Data relayed by another node can be split anywhere.
             let comment: &'static [u8] = match self.end {
                 [_, b'\n', b'\n'] | [_, b'\r', b'\r'] | [b'\n', b'\r', b'\n'] => b":\n\n",
                 [_, _, b'\n' | b'\r'] => b":\n",
@@ -371,14 +370,14 @@ mod tests {
             }
             let quiet = Instant::now();
             assert_eq!(next(&mut body).await, comment, "{said}");
-            // Timers have whole milliseconds.
+            // Timers have millisecond resolution.
             assert_eq!(
                 quiet.elapsed().as_secs(),
                 KEEP_ALIVE_EVERY.as_secs(),
                 "{said}"
             );
         }
-        // In the middle of a line there is no place for one.
+        // No comment may be inserted in the middle of a line.
         assert!(answer.chunk("data: ha".into()).await);
         assert_eq!(next(&mut body).await, "data: ha");
         let silent = tokio::time::timeout(KEEP_ALIVE_EVERY * 3, next(&mut body)).await;

@@ -9,88 +9,86 @@ use tollbook_state::command::Status;
 
 use crate::units::{write_duration, write_size};
 
-/// The status by which a server says that it takes no more for now.
+/// HTTP 429, Too Many Requests.
 const TOO_MANY: u16 = 429;
-/// The key of the bound on all that progress can buy.
+/// The setting that limits how far progress notifications can extend a call.
 pub(crate) const CALL_MAX: &str = "deadlines.call_max";
-/// Characters of a server's word that are shown.
+/// The most characters of a server-supplied value that are shown.
 const WORD_CHARS_MAX: usize = 40;
 
-/// What happened. `Display` says it in one sentence, which begins with the server.
+/// An upstream failure. `Display` describes it in one sentence that begins with "the server".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// The connection broke before the answer was whole.
+    /// The connection broke before the response was complete.
     Cut,
-    /// The answer is compressed, though only plain ones are asked for.
+    /// The response is compressed, although the gateway asks only for uncompressed ones.
     Encoded {
         /// `Content-Encoding`.
         encoding: String,
     },
-    /// The server, or its stream, ended without an answer.
+    /// The server, or its stream, ended without a response.
     Ended,
-    /// A status that says no, and no message that says why: a proxy's page, perhaps.
+    /// An error status without a JSON-RPC message, such as a proxy's error page.
     Failed {
-        /// HTTP status.
         status: u16,
-        /// `Retry-After` in seconds, where there is one.
+        /// `Retry-After` in seconds, if present.
         retry_after_s: Option<u32>,
     },
-    /// No answer in time.
+    /// No response arrived in time.
     Late {
-        /// What the deadline was.
+        /// The timeout that expired.
         after: Duration,
-        /// The key that sets it.
+        /// The name of the setting for that timeout.
         setting: &'static str,
     },
-    /// The server is elsewhere. Redirects are not followed: what was decided is one server.
+    /// A redirect. It is not followed, because the policy allowed the call for this server only.
     Moved {
-        /// HTTP status.
         status: u16,
         /// The new address, safe to show.
         to: Option<String>,
-        /// What people call the server here.
+        /// The server's name in the gateway.
         name: String,
     },
-    /// The session's id is longer than clients can carry.
+    /// The session ID is too long to pass to clients.
     SessionId {
         /// The limit in bytes.
         limit: usize,
     },
-    /// The answer is larger than may be held.
+    /// The response is too large to buffer.
     TooLarge {
         /// The limit in bytes.
         limit: usize,
-        /// How many were announced, or came.
+        /// The bytes that were announced or received.
         bytes: u64,
-        /// The key that sets the limit.
+        /// The name of the setting for the limit.
         setting: &'static str,
     },
-    /// An answer came that is no message, or none that can be read in one way.
+    /// The response is not a message, or has more than one interpretation.
     Unreadable {
-        /// What it is.
+        /// A description of what was received.
         what: Cow<'static, str>,
     },
 }
 
-/// Whether the server has carried out what it was sent.
+/// Whether the server has run the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ran {
-    /// It says that it has not.
+    /// The server says that it has not.
     No,
-    /// Nobody can say.
+    /// Unknown.
     Perhaps,
-    /// It answered, so it has.
+    /// The server responded, so it has.
     Yes,
 }
 
 impl Trouble {
-    /// Past the `call` deadline.
+    /// The `call` timeout expired.
     pub(crate) fn late(after: Duration) -> Self {
         let setting = "deadlines.call";
         Self::Late { after, setting }
     }
 
-    /// More than `limits.reply_bytes`.
+    /// The response exceeds `limits.reply_bytes`.
     pub(crate) fn too_large(limit: usize, bytes: u64) -> Self {
         Self::TooLarge {
             limit,
@@ -99,20 +97,20 @@ impl Trouble {
         }
     }
 
-    /// An answer that is something else.
+    /// The response is not the expected message. `what` describes it.
     pub(crate) fn unreadable(what: impl Into<Cow<'static, str>>) -> Self {
         Self::Unreadable { what: what.into() }
     }
 
-    /// Whether the request was carried out.
+    /// Whether the server ran the request.
     pub(crate) fn ran(&self) -> Ran {
         match self {
-            // RFC 9110, 15.4.8 and 15.4.9: the same request is to be sent elsewhere. With 303 it
-            // was carried out, and the answer is elsewhere.
+            // RFC 9110, 15.4.8 and 15.4.9: the same request is to be sent elsewhere. With 303, the
+            // request has run and its response is elsewhere.
             Self::Moved {
                 status: 307 | 308, ..
             } => Ran::No,
-            // As the server says; it is no reason to give a quota back.
+            // This is only the server's claim, so it is no reason to refund quota.
             Self::Failed {
                 status: TOO_MANY, ..
             } => Ran::No,
@@ -129,7 +127,7 @@ impl Trouble {
         }
     }
 
-    /// How the call ended, for the book.
+    /// The outcome's status in the audit log.
     pub(crate) fn status(&self) -> Status {
         match self {
             Self::Cut | Self::Ended => Status::UpstreamDown,
@@ -144,7 +142,7 @@ impl Trouble {
         }
     }
 
-    /// The word for the book.
+    /// The outcome's `cause` in the audit log.
     pub(crate) fn cause(&self) -> Cow<'static, str> {
         Cow::Borrowed(match self {
             Self::Cut => "reply_cut",
@@ -159,7 +157,7 @@ impl Trouble {
         })
     }
 
-    /// Bytes of the answer, as far as is known.
+    /// The size of the response, as far as it is known.
     pub(crate) fn bytes(&self) -> u64 {
         let Self::TooLarge { bytes, .. } = self else {
             return 0;
@@ -167,8 +165,8 @@ impl Trouble {
         *bytes
     }
 
-    /// The status that a client of 2026-07-28 is told: by one that says no it finds out that a
-    /// server is older. Not one that invites to send the same again: the call may have run.
+    /// The status to pass to a 2026-07-28 client, which detects an older server by a 4xx status.
+    /// Never a 5xx status, which invites a retry, because the call may have run.
     pub(crate) fn shown_status(&self) -> Option<u16> {
         let Self::Failed { status, .. } = self else {
             return None;
@@ -184,7 +182,7 @@ impl Trouble {
         *retry_after_s
     }
 
-    /// The sentence for the client of a recorded call: what happened, and whether it ran.
+    /// The message for the client of a recorded call: what happened, and whether the call ran.
     pub(crate) fn of_call(&self) -> String {
         let ran = match self.ran() {
             Ran::No => "the call did not run",
@@ -195,13 +193,13 @@ impl Trouble {
     }
 }
 
-/// A server's word for something, such as a content type, as it can be shown anywhere.
+/// Sanitizes a server-supplied value, such as a content type, so that it is safe to show anywhere.
 pub(crate) fn word(text: &str) -> String {
     let plain = |c: &char| c.is_ascii_alphanumeric() || "/+-._".contains(*c);
     text.chars().filter(plain).take(WORD_CHARS_MAX).collect()
 }
 
-/// The word for a status that says no.
+/// The outcome's `cause` for an error status.
 pub(crate) fn http(status: u16) -> Cow<'static, str> {
     Cow::Owned(format!("http_{status}"))
 }

@@ -18,21 +18,21 @@ use crate::call::Call;
 use crate::grants::Grant;
 use crate::sessions::session::SessionKey;
 
-/// Parts of the names of headers that only trace a request.
+/// Substrings that identify the names of tracing headers.
 const TRACING: [&str; 5] = ["b3", "baggage", "correlation", "request-id", "trace"];
 
-/// Has the key that seals credentials.
+/// Encrypts data with the key that protects stored credentials.
 pub trait Sealer: fmt::Debug + Send + Sync {
-    /// Seals one part of a call that waits for approval.
+    /// Encrypts one part of a call that is pending approval.
     fn seal_part(&self, call: CallId, part: u64, text: &str) -> Result<Vec<u8>, VaultError>;
 }
 
-/// Prepares calls for people.
+/// Prepares calls for approvers.
 #[derive(Debug)]
 pub(crate) struct Approvals {
     replica: Replica,
     sealer: Arc<dyn Sealer>,
-    /// Keeps readers of the book from trying out arguments against a digest.
+    /// Prevents readers of the audit log from guessing arguments by testing them against a digest.
     digest_key: DigestKey,
 }
 
@@ -53,8 +53,8 @@ impl Approvals {
         }
     }
 
-    /// Arguments enter the log only where a rule asks by this node's sums. If those were behind,
-    /// admission has the call decided again.
+    /// Attaches a call's encrypted arguments only if an `ask` rule matches under this node's label
+    /// counters. If the counters were stale, admission has the call evaluated again.
     pub(crate) fn prepare(
         &self,
         grant: &Grant,
@@ -105,8 +105,8 @@ impl Approvals {
     }
 }
 
-/// The client's headers that the server gets by `--pass-header`, and that may decide what the call
-/// does. Those for tracing differ with each attempt.
+/// The client's headers that `--pass-header` forwards, which may affect what the call does. Tracing
+/// headers are left out, because they differ with each attempt.
 fn passed_headers<'a>(grant: &'a Grant, call: &'a Call) -> Vec<(&'a str, &'a [u8])> {
     let is_tracing = |name: &str| {
         let name = name.to_ascii_lowercase();
@@ -119,7 +119,8 @@ fn passed_headers<'a>(grant: &'a Grant, call: &'a Call) -> Vec<(&'a str, &'a [u8
         .collect()
 }
 
-/// The arguments, and the other parameters with the headers; none where they cannot be shown whole.
+/// The two texts for approvers: the arguments, and the other parameters with the headers. `None` if
+/// either is too large to show in full.
 pub(crate) fn shown_parts(params: Value<'_>, headers: &[(&str, &[u8])]) -> Option<[String; 2]> {
     let is_other = |key: Value<'_>| {
         !["name", "arguments", "_meta"]

@@ -24,14 +24,15 @@ use crate::grants::Grant;
 use crate::health::Health;
 use crate::inspect::Inspector;
 
-/// Compiled policies that are kept: all that can be active, their shadows, and as many former ones.
+/// The cache size: all policies that can be active, their shadows, and as many former ones.
 const COMPILED_MAX: usize = 3 * tollbook_state::limits::POLICIES;
 
-/// The verdicts on calls, and what they were decided under. Made by [`Policies::decide`] alone.
+/// The decisions on a set of calls, and the policy that made them. Only [`Policies::decide`]
+/// constructs it.
 #[derive(Debug)]
 pub(crate) struct Decided {
     pub(crate) rulings: Vec<Ruled>,
-    /// What judges each call's answer. Nothing does for the calls beyond its end.
+    /// The response inspector of each call. Calls beyond the end of this list have none.
     pub(crate) inspectors: SmallVec<[Option<Arc<Inspector>>; 1]>,
     /// Empty unless the policy has a shadow.
     pub(crate) shadows: Vec<ShadowRuling>,
@@ -42,24 +43,24 @@ pub(crate) struct Decided {
 /// Every policy that this node has compiled, by digest.
 #[derive(Debug)]
 pub(crate) struct Policies {
-    /// Prepares calls that a person decides on.
+    /// Prepares calls that require approval.
     approvals: Approvals,
     replica: Replica,
-    /// Is told when a policy in force does not compile here: its calls are denied then.
+    /// Notified when an active policy does not compile on this node, whose calls are then denied.
     health: Arc<Health>,
     compiled: Mutex<BTreeMap<PolicyDigest, Arc<Policy>>>,
-    /// One at a time: a crowd of calls under a new policy waits for one compilation of it.
+    /// Serializes compilation, so that concurrent calls under a new policy compile it only once.
     compiling: tokio::sync::Mutex<()>,
     tools: CompiledTools,
 }
 
 impl Decided {
-    /// The digest of the policy that decided; none: the grant has no policy.
+    /// The digest of the policy that decided. `None` if the grant has no policy.
     pub(crate) fn policy(&self) -> Option<PolicyDigest> {
         self.policy
     }
 
-    /// What the policy wants kept of each call.
+    /// Takes the data that the policy wants recorded for each call.
     pub(crate) fn take_kept(&mut self) -> Vec<WantedEvidence> {
         std::mem::take(&mut self.kept)
     }
@@ -79,7 +80,7 @@ impl Decided {
         self.rulings.iter().all(Ruled::allows)
     }
 
-    /// `both`: the shadow policy and the active one.
+    /// Evaluates the shadow policy, if any. `both` is the shadow policy and the active one.
     fn shadow(&mut self, both: Option<(&Policy, &Arc<Policy>)>, call: &Call, pin: Pin<'_>) {
         if let Some((shadow, active)) = both {
             self.shadows
@@ -100,7 +101,7 @@ impl Decided {
 }
 
 impl Policies {
-    /// Adds what a person must see to the calls that a rule asks about.
+    /// Adds the data that approvers must see to the calls that require approval.
     pub(crate) fn prepare_approvals(
         &self,
         grant: &Grant,
@@ -110,7 +111,6 @@ impl Policies {
         self.approvals.prepare(grant, calls, &mut decided.rulings)
     }
 
-    /// None compiled yet.
     pub(crate) fn new(replica: Replica, health: Arc<Health>, approvals: Approvals) -> Self {
         Self {
             approvals,
@@ -122,7 +122,7 @@ impl Policies {
         }
     }
 
-    /// Decides calls under the policy that the grant's policy name means now.
+    /// Evaluates calls against the current version of the grant's policy.
     pub(crate) async fn decide(&self, grant: &Grant, calls: &[&Call]) -> Result<Decided, Refusal> {
         let in_force = self.in_force(grant).await?;
         let policy = in_force.as_ref().map(|(_, policy)| policy);
@@ -171,7 +171,8 @@ impl Policies {
         Ok(decided)
     }
 
-    /// Has what is said of a task judged by the tool that began it, under the policy of that time.
+    /// Makes `tasks/*` responses subject to the response rules of the tool that started the task,
+    /// under the policy of that time.
     pub(crate) async fn find_tasks(
         &self,
         grant: &Grant,
@@ -201,9 +202,9 @@ impl Policies {
         Ok(())
     }
 
-    /// The labels that the policies in force give, but for one policy.
+    /// The labels that the active policies assign, except for the policy `name`.
     pub(crate) async fn labels_beside(&self, name: &str) -> BTreeSet<String> {
-        // One that does not compile has been logged.
+        // A compilation failure has already been logged.
         drop(self.compile_all().await);
         self.replica.read(|state| {
             let others = state.policies().filter(|policy| policy.name != name);
@@ -218,7 +219,7 @@ impl Policies {
         })
     }
 
-    /// Whether an active policy has calls captured, whatever the cluster's setting is.
+    /// Whether any active policy captures calls, regardless of the cluster's setting.
     pub(crate) fn any_captures(&self) -> bool {
         self.replica.read(|state| {
             let mut compiled = state.policies().filter_map(|it| self.compiled(&it.digest));
@@ -226,8 +227,8 @@ impl Policies {
         })
     }
 
-    /// The compiled policy that the grant's policy name means now. Compiling takes milliseconds,
-    /// so it happens off the runtime's threads; the call waits.
+    /// The current version of the grant's policy, compiled. Compiling takes milliseconds, so it
+    /// happens off the runtime's threads while the call waits.
     pub(crate) async fn in_force(
         &self,
         grant: &Grant,
@@ -257,7 +258,7 @@ impl Policies {
         })
     }
 
-    /// Compiles what has been applied since, so that the next call need not wait.
+    /// Compiles all active policies that are not cached yet, so that the next call need not wait.
     pub(crate) async fn compile_all(&self) -> Result<(), Refusal> {
         let missing: Vec<_> = self.replica.read(|state| {
             let policies = state.policies();
@@ -270,7 +271,7 @@ impl Policies {
         for (digest, text) in missing {
             all = all.and(self.compile(digest, text).await.map(drop));
         }
-        // All that is in force compiles, also after one that did not was replaced.
+        // This also clears the flag once a broken policy has been replaced.
         self.health.set_policy_broken(all.is_err());
         all
     }
@@ -280,8 +281,8 @@ impl Policies {
         compiled.get(digest).map(Arc::clone)
     }
 
-    /// A policy was checked before it was proposed. A node that cannot compile it all the same
-    /// denies its calls, and says so.
+    /// Policies are validated before they are proposed. If this node still cannot compile one, it
+    /// rejects the policy's calls and reports the problem.
     async fn compile(&self, digest: PolicyDigest, text: String) -> Result<Arc<Policy>, Refusal> {
         self.load(digest, text).await.ok_or_else(|| {
             self.health.set_policy_broken(true);
@@ -320,7 +321,7 @@ fn judge_tool(
         return Ok(ruled);
     };
     let ruled = Ruled::of_tool(policy, &tool.name, tool.arguments, pinned);
-    // Only of an allowed call: the refusal would tell of a hidden tool.
+    // Check only allowed calls, because the error would reveal a hidden tool.
     if let Some(compiled) = &pinned.compiled
         && ruled.allows()
         && call.wire().era.mirrors_headers()
@@ -334,15 +335,15 @@ fn judge_tool(
     Ok(ruled)
 }
 
-/// The rules and labels of `*` hold for every method. A listening stream has no response, and its
-/// events are inspected one by one.
+/// The rules and labels of `*` apply to every method. A notification stream has no response, and
+/// its events are inspected one by one.
 fn inspector(policy: &Arc<Policy>, call: &Call, tool: Option<&str>) -> Option<Inspector> {
     if call.kind() == CallKind::Listen {
         return None;
     }
     let mut inspector = Inspector::new(policy, tool, call.asker())?;
     inspector.answers_tool = tool.is_some();
-    // Clients ask for lists by themselves, and an empty one must not give their user a label.
+    // Clients request lists automatically, and an empty list must not give their user a label.
     inspector.is_prepaid =
         tool.is_some() || matches!(call.method(), "resources/read" | "prompts/get");
     Some(inspector)
@@ -351,11 +352,12 @@ fn inspector(policy: &Arc<Policy>, call: &Call, tool: Option<&str>) -> Option<In
 fn judge_method(policy: Option<&Policy>, call: &Call) -> Result<Ruled, Refusal> {
     Ok(match policy.map(|policy| policy.method(call.method())) {
         Some(MethodVerdict::Allow(permit)) => Ruled::allow(&permit),
-        // Clients open this one by themselves, and go on without: as if there were none.
+        // Clients open this stream automatically and work without it, so act as if it did not
+        // exist.
         Some(MethodVerdict::Deny(_)) | None if call.is_get() => return Err(Refusal::NO_STREAM),
         Some(MethodVerdict::Deny(denied)) => Ruled::deny(denied),
-        // What passes by itself does not come here: this is a notification's name on a request,
-        // which nobody has a use for.
+        // Unrecorded messages do not reach this point, so this is a request that uses the name of a
+        // notification, which has no legitimate use.
         Some(MethodVerdict::Call | MethodVerdict::Drop | MethodVerdict::Pass) => {
             Ruled::deny(Cause::Method { listed: false })
         }
@@ -363,7 +365,8 @@ fn judge_method(policy: Option<&Policy>, call: &Call) -> Result<Ruled, Refusal> 
     })
 }
 
-/// A policy's tables in the state's words: all that the state knows of it.
+/// Converts a policy's rule and limit tables to the state's types. The state knows nothing else
+/// about the policy's meaning.
 fn tables(policy: &Policy) -> (Vec<RuleRow>, Vec<LimitRow>) {
     let rule = |row: &tollbook_policy::RuleRow| RuleRow {
         rule: row.rule.to_string(),
@@ -395,7 +398,7 @@ fn tables(policy: &Policy) -> (Vec<RuleRow>, Vec<LimitRow>) {
     )
 }
 
-/// The command that applies a checked policy.
+/// Builds the command that applies a validated policy.
 pub fn policy_put(actor: &str, name: &str, text: &str, policy: &Policy) -> PolicyPut {
     let (rules, limits) = tables(policy);
     PolicyPut {

@@ -9,14 +9,14 @@ use tollbook_state::command::{Cause, Charge, Controls, Decision, NotCaptured, Op
 
 use super::tools::PinnedTool;
 
-/// What the policy says of one call.
+/// The policy's decision on one call.
 #[derive(Debug)]
 pub(crate) struct Ruled {
-    /// Only a permit makes it an allow.
+    /// Private, so that an allow can be built only from a permit.
     decision: Decision,
-    /// Hash of the definition that it was decided under.
+    /// The hash of the tool definition that the call was evaluated against.
     pub(crate) definition: Option<[u8; 32]>,
-    /// None under a policy without tool control, unless the tool is held.
+    /// `None` under a policy without tool control, unless the tool is quarantined.
     pub(crate) controls: Option<Box<Controls>>,
     /// What the agent is told in place of the recorded message. It can have data from the call.
     pub(crate) unrecorded_message: Option<String>,
@@ -102,7 +102,8 @@ impl Ruled {
         }))
     }
 
-    /// The policy requires the arguments to be captured. An earlier denial keeps its rule.
+    /// Denies a call whose arguments must be captured but cannot be. An earlier denial keeps its
+    /// rule.
     pub(crate) fn deny_uncaptured(&mut self, why: NotCaptured) {
         if self.allows() {
             self.decision = Decision::Deny(Cause::NotCaptured(why));

@@ -5,10 +5,10 @@ use tollbook_state::command::{PolicyDigest, ShadowRule, ShadowRuling};
 
 use crate::call::Call;
 
-/// Rules that one intent carries for a call. Those that deny come first.
+/// The most rules that one intent carries for a call. Rules that deny come first.
 const RULES_MAX: usize = 16;
 
-/// `active` is the policy that the shadow stands beside.
+/// `active` is the enforced policy that `shadow` is compared with.
 pub(super) fn evaluate(
     shadow: &Policy,
     active: &Policy,

@@ -13,20 +13,20 @@ use tollbook_state::command::{GrantId, ServerId};
 
 use crate::answer::refusal::Refusal;
 
-/// Bytes of compiled definitions that are kept. Beyond them all are compiled again when needed.
+/// The cache size for compiled definitions. When it is exceeded, the whole cache is cleared.
 const COMPILED_BYTES_MAX: usize = 256 << 20;
 
-/// A tool as its server's inventory has it.
+/// A tool's pinning state in its server's inventory.
 #[derive(Debug)]
 pub(crate) struct PinnedTool {
     pub(crate) state: ToolState,
     /// Hash of its accepted definition.
     pub(crate) hash: Option<[u8; 32]>,
-    /// That definition, where the call needs it.
+    /// The compiled definition, if the call needs it.
     pub(crate) compiled: Option<Arc<CompiledTool>>,
 }
 
-/// A definition, ready to judge calls.
+/// A tool definition, compiled for evaluating calls.
 #[derive(Debug)]
 pub(crate) struct CompiledTool {
     schema: Option<Schema>,
@@ -38,7 +38,7 @@ pub(crate) struct CompiledTool {
 #[derive(Debug, Default)]
 pub(crate) struct CompiledTools {
     known: Mutex<BTreeMap<[u8; 32], Arc<CompiledTool>>>,
-    /// Held while one is compiled. Counts the bytes of all.
+    /// Locked during a compilation. The value is the total size of the cache in bytes.
     compiling: tokio::sync::Mutex<usize>,
 }
 
@@ -74,7 +74,7 @@ impl CompiledTool {
 }
 
 impl CompiledTools {
-    /// How a tool stands now. Admission compares that with the log's own view.
+    /// A tool's current pinning state. Admission checks it again when the Raft entry is applied.
     pub(crate) async fn pinned(
         &self,
         replica: &Replica,

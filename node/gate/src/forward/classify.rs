@@ -24,23 +24,23 @@ use crate::commitments::ReplyEvidence;
 use crate::inspect::read_reply;
 use crate::record::ledger::Handed;
 
-/// What an answer is that has not the id of the request.
+/// The description of a response whose ID is not the request's.
 pub(super) const OF_ANOTHER: &str = "a response to a different request";
 
-/// What the end of a call means for the book and for the client.
+/// The end of a call: the outcome for the audit log, and the response for the client.
 pub(super) struct JudgedReply {
     pub(super) status: Status,
     /// The server provably did nothing.
     pub(super) never_reached: bool,
-    /// The word for the book that says more than the status.
+    /// A cause for the audit log that is more specific than the status.
     pub(super) cause: Option<Cow<'static, str>>,
-    /// Of the answer, as far as is known.
+    /// The size of the response, as far as it is known.
     pub(super) bytes: u64,
-    /// What the server gave the client to hand back.
+    /// The handles that the server issued, which the client may present later.
     pub(super) handed: Handed,
     pub(super) evidence: ReplyEvidence,
     pub(super) reply: Result<Reply, Refusal>,
-    /// The reply is the server's own answer.
+    /// True if the response came from the server, not from the gateway.
     pub(super) is_servers: bool,
 }
 
@@ -58,12 +58,12 @@ impl JudgedReply {
         }
     }
 
-    /// The client wants it no more.
+    /// The client cancelled the call.
     pub(super) fn cancelled() -> Self {
         Self::new(Status::Cancelled, Err(Refusal::Cancelled))
     }
 
-    /// The node stops.
+    /// The node's shutdown interrupted the call.
     pub(super) fn cut() -> Self {
         Self {
             cause: Some(Cow::Borrowed(SHUTDOWN)),
@@ -80,7 +80,7 @@ impl JudgedReply {
         }
     }
 
-    /// Why there is no answer to what is on no record.
+    /// The error to return for an unrecorded request.
     pub(super) fn refusal(self) -> Refusal {
         self.reply.err().unwrap_or(Refusal::Draining)
     }
@@ -95,7 +95,7 @@ impl From<Trouble> for JudgedReply {
     }
 }
 
-/// What a whole reply means.
+/// Classifies a buffered response.
 pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &Bytes) -> JudgedReply {
     let Some(id) = exchange.id() else {
         return JudgedReply::new(Status::RpcError, Ok(no_stream(exchange, head.status)));
@@ -125,12 +125,12 @@ pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &Bytes) ->
     exchange.note(Trouble::unreadable(what)).into()
 }
 
-/// The server says no by its status, and perhaps why by a message, which then answers the request
-/// whatever id it has.
+/// Classifies a response with an error status. If the body has a JSON-RPC error, it counts as the
+/// response to the request, whatever its ID.
 fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> JudgedReply {
     let status = head.status.as_u16();
-    // Clients before 2026-07-28 end their session over any status like it, and should over one: the
-    // server has forgotten the session. Newer ones find out by the status that a server is older.
+    // Clients before 2026-07-28 end their session on any error status, which is right only if the
+    // server has forgotten the session. Newer clients need the status to detect an older server.
     let is_forgotten = head.status == StatusCode::NOT_FOUND && exchange.session().is_some();
     let shown = if exchange.era() == Era::Modern || is_forgotten {
         head.status
@@ -170,7 +170,7 @@ fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> 
     }
 }
 
-/// The error in the body of a refused request, under that request's id; none where there is none.
+/// Extracts the JSON-RPC error from `body`, and gives it the request's ID. `None` if there is none.
 fn refusing(ours: &Id, body: &[u8]) -> Option<(RpcResponse, Vec<u8>)> {
     #[derive(Deserialize)]
     struct Envelope<'e> {
@@ -193,8 +193,8 @@ fn refusing(ours: &Id, body: &[u8]) -> Option<(RpcResponse, Vec<u8>)> {
     Some((answer, body.into_bytes()))
 }
 
-/// The answer to a GET that came to no stream. Clients go on without one after 405, and some end
-/// their session over anything else but the 404 that tells them to.
+/// The response to a GET that did not open a stream. Clients continue without a stream after 405.
+/// Some end their session on any other status, although only 404 tells them to.
 fn no_stream(exchange: &Exchange<'_>, status: StatusCode) -> Reply {
     let is_forgotten = status == StatusCode::NOT_FOUND && exchange.session().is_some();
     if is_forgotten || status.is_server_error() {
@@ -204,7 +204,7 @@ fn no_stream(exchange: &Exchange<'_>, status: StatusCode) -> Reply {
     Reply::empty(StatusCode::METHOD_NOT_ALLOWED).with(ALLOW, allowed)
 }
 
-/// A message in the form that the client takes.
+/// Wraps a message as JSON or as an event, whichever the client accepts.
 pub(super) fn form(exchange: &Exchange<'_>, head: Reply, message: Bytes) -> Reply {
     let head = Reply {
         status: StatusCode::OK,
@@ -216,7 +216,7 @@ pub(super) fn form(exchange: &Exchange<'_>, head: Reply, message: Bytes) -> Repl
     }
 }
 
-/// The end of a stream of events.
+/// Wraps the error for a blocked response in an event, to end an event stream.
 pub(super) fn as_event(ending: Ending) -> Ending {
     let Ending::Withheld { reply } = ending else {
         return ending;
@@ -227,7 +227,7 @@ pub(super) fn as_event(ending: Ending) -> Ending {
     }
 }
 
-/// What the end of a stream, or of a message, means.
+/// Classifies the end of a stream or of a message.
 pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
     match ending {
         Ending::Final {
@@ -254,7 +254,7 @@ pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
         Ending::Withheld { reply } => JudgedReply::new(Status::Ok, Ok(reply)),
         Ending::Cancelled => JudgedReply::cancelled(),
         Ending::Cut => JudgedReply::cut(),
-        // Without a session nobody can ask for the rest.
+        // Without a session, the stream cannot be resumed.
         Ending::Resumable => JudgedReply::new(Status::Detached, Err(Refusal::Unsettled)),
         Ending::Trouble(trouble) => trouble.into(),
         Ending::Untaken => JudgedReply {
@@ -264,7 +264,7 @@ pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
     }
 }
 
-/// Why a message cannot be passed on.
+/// Describes why a message cannot be forwarded.
 pub(super) fn what(rubbish: Rubbish) -> &'static str {
     match rubbish {
         Rubbish::Crowded => "a message with too many fields",

@@ -44,45 +44,44 @@ use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::FollowedDebt;
 use crate::sessions::session::Session;
 
-/// For the answer to a request that its client has cancelled.
+/// How long to wait for the response to a request that its client has cancelled.
 const CANCEL_WAIT: Duration = Duration::from_secs(2);
-/// Why a call on its way is cut by a stop, for the book.
+/// The audit log's `cause` for an in-flight call that a shutdown interrupts.
 pub(super) const SHUTDOWN: &str = "shutdown";
 
-/// One request on its way, with what its answer must be held against.
+/// One in-flight request, with the context that is needed to check its response.
 pub(super) struct Exchange<'a> {
     pub(super) gate: &'a Arc<Gate>,
     pub(super) grant: &'a Grant,
     asker: Asker,
-    /// With whether its client can answer the server's requests.
+    /// The session, and whether its client can respond to the server's requests.
     session: Option<(Session, bool)>,
-    /// It is an admitted call, or the rest of one.
+    /// True for an admitted call, or the resumption of one.
     pub(super) is_of_call: bool,
-    /// Judges that call's messages.
+    /// Inspects that call's messages.
     pub(super) inspector: Option<Arc<Inspector>>,
 
-    /// What ends it by a message of the client, in the legacy era.
+    /// Lets the client cancel the request with a notification, in the legacy era.
     open: Option<Cancellable<'a>>,
     forms: Forms,
     /// Decides which requests of the server reach the client. None: none do.
     policy: Option<Arc<Policy>>,
-    /// For an answer without a sign of life before it.
+    /// The deadline for the response if no progress is reported before it.
     pub(super) deadline: Moment,
-    /// For an answer, whatever comes before it.
+    /// The deadline for the response, regardless of progress.
     pub(super) deadline_max: Moment,
-    /// Commits to the answer of an admitted call.
+    /// Commits to the response of an admitted call.
     pub(super) committer: Option<Committer>,
-    /// What its client is told with the answer.
+    /// The audit log position to add to the response.
     pub(super) position: Option<Box<Position>>,
-    /// The answer that its client may come back for.
+    /// Set if the client may resume the stream to get the response.
     pub(super) follows: Option<FollowedDebt>,
-    /// Who asks, for what is recorded meanwhile: what the client calls itself, and the address that
-    /// its connection came from.
+    /// The client's self-reported name and source address, for records written during the exchange.
     pub(super) caller: (Option<HeaderValue>, Option<IpAddr>),
     pub(super) sent: SentParts,
 }
 
-/// How a reply begins.
+/// The status and headers of an upstream response.
 pub(super) struct ReplyHead {
     /// Status and headers for the client; no body yet.
     pub(super) reply: Reply,
@@ -90,15 +89,15 @@ pub(super) struct ReplyHead {
     pub(super) session: Option<String>,
 }
 
-/// What came.
+/// An upstream response, buffered or streamed.
 pub(super) enum Came {
     /// A body that was read to its end.
     Whole { head: ReplyHead, body: Bytes },
-    /// Events, as they will come.
+    /// An event stream that has yet to be read.
     Stream { head: ReplyHead, body: ReplyBody },
 }
 
-/// A request that its client may still cancel by a message of its own.
+/// A request that its client may still cancel with a notification.
 struct Cancellable<'a> {
     gate: &'a Gate,
     key: RequestKey,
@@ -106,7 +105,6 @@ struct Cancellable<'a> {
 }
 
 impl<'a> Exchange<'a> {
-    /// An exchange for one call.
     pub(super) async fn new(gate: &'a Arc<Gate>, grant: &'a Grant, call: &Call) -> Self {
         // Without a policy that compiles, no request of the server reaches the client.
         let policy = gate.policies.in_force(grant).await.ok().flatten();
@@ -143,7 +141,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// The policy that it began under.
+    /// The policy that was active when the exchange began.
     pub(super) fn policy(&self) -> Option<&Arc<Policy>> {
         self.policy.as_ref()
     }
@@ -160,8 +158,8 @@ impl<'a> Exchange<'a> {
         self.asker.era
     }
 
-    /// Whether a response is the answer to our request. An error without id answers a request
-    /// that the server could not read: there is no other request on this exchange.
+    /// Whether a response belongs to this request. An error without an ID does: the server could
+    /// not parse the request, and this exchange has no other.
     pub(super) fn answers(&self, response: &RpcResponse) -> bool {
         match (&response.id, &self.asker.id) {
             (None, _) => true,
@@ -170,8 +168,8 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// The end of the exchange. An answer that asks something of the client which the policy does
-    /// not allow is withheld.
+    /// Ends the exchange with `answer`. Blocks a response that makes a request of the client which
+    /// the policy does not allow.
     pub(super) fn end(
         &self,
         answer: RpcResponse,
@@ -179,7 +177,7 @@ impl<'a> Exchange<'a> {
         evidence: ReplyEvidence,
     ) -> Ending {
         if let Some(denied) = self.denied(&answer.asks) {
-            // On another stream than its call's, it is the answer that knows the id.
+            // On a stream other than the call's own, only the response has the ID.
             let id = answer.id.as_ref().or(self.asker.id.as_ref());
             return Ending::Withheld {
                 reply: reply::answer_denied(id, denied).into(),
@@ -192,12 +190,12 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// What the outcome records of the message that answers the call.
+    /// The data that the outcome records about the call's response.
     pub(super) fn commit(&self, message: &[u8]) -> ReplyEvidence {
         ReplyEvidence::of(self.committer.as_ref(), message)
     }
 
-    /// Whether the client may ask this.
+    /// Whether the policy allows the client to use this method.
     pub(super) fn opens(&self, method: &str) -> bool {
         self.policy
             .as_ref()
@@ -217,8 +215,8 @@ impl<'a> Exchange<'a> {
             .is_some_and(|policy| matches!(policy.server_request(method), MethodVerdict::Allow(_)))
     }
 
-    /// Remembers a request of the server that goes to the client. False: it cannot be answered,
-    /// since no session ties an answer to it.
+    /// Remembers a server request that is forwarded to the client. Returns false if the client
+    /// cannot respond, because no session ties a response to the request.
     pub(super) fn remember(&self, id: &Id) -> bool {
         let Some((session, true)) = &self.session else {
             return false;
@@ -228,7 +226,7 @@ impl<'a> Exchange<'a> {
         true
     }
 
-    /// In which form the client takes its answer.
+    /// The response formats that the client accepts.
     pub(super) fn forms(&self) -> Forms {
         self.forms
     }
@@ -241,8 +239,8 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Sends the call, its first byte before `send_by` or not at all, and waits for its reply. In
-    /// the modern era a client that hangs up cancels it.
+    /// Sends the call and waits for the response. Nothing is sent if the first byte cannot go out
+    /// before `send_by`. In the modern era, a client disconnect cancels the call.
     pub(super) async fn send(
         &self,
         mut call: Call,
@@ -271,18 +269,18 @@ impl<'a> Exchange<'a> {
             came = exchange => came,
             () = answer.gone(), if hangs_up => Err(JudgedReply::cancelled()),
             () = self.called_off() => Err(JudgedReply::cancelled()),
-            // The stop's drain is over: nobody can say how it ends.
+            // The drain period has ended, so the outcome is unknown.
             () = self.gate.health.cut.cancelled() => Err(JudgedReply::cut()),
         }
     }
 
-    /// What the server is told beside the body. It is asked for both forms whatever the client
-    /// takes: the gate makes the one that is wanted.
+    /// The upstream request's headers. They accept both JSON and events, whatever the client
+    /// accepts, because the gateway converts the response.
     fn headers(&self, call: &mut Call) -> HeaderMap {
         let mut headers = call.take_headers();
         if call.is_get() {
             headers.insert(ACCEPT, EVENTS);
-            // The rest of a call that this node does not know would pass without its tool's rules.
+            // Resuming a call that this node does not know would bypass its tool's rules.
             let inspects = self
                 .policy
                 .as_ref()
@@ -322,7 +320,7 @@ impl<'a> Exchange<'a> {
         let (parts, body) = response?.into_parts();
         self.gate.ledger.outages.succeed(self.grant.server);
         let status = parts.status;
-        // Of a stream that does not open clients are told no more than that.
+        // For a GET, the client is told only that the stream did not open.
         if let Some(fault) = self.refused(&parts, &route)
             && !is_get
         {
@@ -353,7 +351,7 @@ impl<'a> Exchange<'a> {
         }
         let head = head(headers::of_message(&parts.headers));
         if self.asker.id.is_none() {
-            // Nobody is to read it, and it need not even end.
+            // The body is not needed, and might never end.
             body.read_on(&self.gate.tasks);
             let body = Bytes::new();
             return Ok(Came::Whole { head, body });
@@ -361,7 +359,7 @@ impl<'a> Exchange<'a> {
         let limit = self.gate.limits.reply_bytes;
         let body = match body.whole(limit, self.deadline).await {
             Ok(body) => without_mark(body),
-            // The status says enough.
+            // The error status is enough.
             Err(_broken) if !status.is_success() => Bytes::new(),
             Err(broken) => return Err(self.fault(self.trouble_of(&broken))),
         };
@@ -369,7 +367,7 @@ impl<'a> Exchange<'a> {
         Ok(Came::Whole { head, body })
     }
 
-    /// What a status means that answers nothing, whatever stands in its body.
+    /// Classifies redirects and authentication failures, for which the body does not matter.
     fn refused(&self, parts: &Parts, route: &Route) -> Option<JudgedReply> {
         let status = parts.status.as_u16();
         match status {
@@ -380,15 +378,14 @@ impl<'a> Exchange<'a> {
                 Some(self.fault(Trouble::Moved { status, to, name }))
             }
             401 | 403 | 407 => {
-                // The gate's own credential or configuration is wrong: nothing for a client to act
-                // on.
+                // The gateway's credential or configuration is wrong. The client cannot fix that.
                 tracing::warn!(
                     status,
                     server = self.server(),
                     "a server rejected the gateway's credential"
                 );
                 Some(JudgedReply {
-                    // A 403 may come from the tool itself, half way.
+                    // A 403 may come from the tool itself, after it has partly run.
                     never_reached: status != 403 && self.is_of_call,
                     cause: Some(upstream_error::http(status)),
                     ..JudgedReply::new(Status::RpcError, Err(Refusal::UpstreamRefused { status }))
@@ -398,7 +395,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// What happened to a request that was sent, as the log has it too.
+    /// Writes the failure of a sent request to the process log, and returns it.
     pub(super) fn note(&self, trouble: Trouble) -> Trouble {
         tracing::warn!(
             server = self.server(),
@@ -416,7 +413,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Why there is no whole reply.
+    /// Converts a transport error that interrupted a response.
     pub(super) fn trouble_of(&self, broken: &Broken) -> Trouble {
         tracing::debug!(
             reason = %with_causes(broken), server = self.server(),
@@ -433,8 +430,8 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Answers a request of the server that will not reach the client, so that its tool does not
-    /// hang: a ping as the gate's own, all others with an error. Nobody waits for it.
+    /// Responds in the background to a server request that will not reach the client, so that the
+    /// tool does not hang. A ping succeeds, and all other methods get an error.
     pub(super) fn answer_server(&self, id: &Id, method: &str) {
         let Ok(route) = route(self.gate, self.grant) else {
             return;
@@ -455,7 +452,7 @@ impl<'a> Exchange<'a> {
             }
         }
         let Ok(place) = Arc::clone(&self.gate.places.answers).try_acquire_owned() else {
-            // A server that asks faster than it takes answers gets fewer of them.
+            // Drop the response if the server sends requests faster than it accepts responses.
             return;
         };
         let (gate, grant) = (Arc::clone(self.gate), self.grant.clone());
@@ -485,7 +482,7 @@ impl<'a> Exchange<'a> {
         });
     }
 
-    /// What people call the server.
+    /// The server's name, or its ID if it no longer exists.
     pub(super) fn server(&self) -> String {
         let id = self.grant.server;
         let name = |state: &State| state.server(&id).map(|server| server.name.clone());
@@ -541,16 +538,16 @@ impl<'a> Cancellable<'a> {
 }
 
 impl Drop for Cancellable<'_> {
-    /// Only tidies up: the oldest are forgotten anyway.
+    /// Only cleanup: the oldest entries are evicted anyway.
     fn drop(&mut self) {
         drop(self.gate.sessions.called_off.take(&self.key));
     }
 }
 
-/// Ends a request of the same session whose client has cancelled it, as the legacy era does it. The
-/// server should not answer it any more, and gets a moment in case that it has already.
+/// Handles a legacy-era cancellation of a request in the same session. The server should no longer
+/// respond, but gets a short grace period in case it already has.
 pub(super) fn call_off(gate: &Arc<Gate>, grant: &Grant, session: Option<&Session>, id: &Id) {
-    // Without a session nobody can say whose request of this id is meant; nor can the server.
+    // Without a session, neither the gateway nor the server can tell whose request this ID means.
     let key = session.map(|session| RequestKey::new(grant.id, session, id.meaning()));
     let Some(called_off) = key.and_then(|key| gate.sessions.called_off.take(&key)) else {
         return;
@@ -563,9 +560,9 @@ pub(super) fn call_off(gate: &Arc<Gate>, grant: &Grant, session: Option<&Session
     });
 }
 
-/// The protocol version that a server's answer to `initialize` settles on.
+/// The protocol version that the server chose in its response to `initialize`.
 pub(super) fn negotiated(answer: &[u8]) -> Option<String> {
-    /// Nothing else of it is read: a server's instructions may hold what is no text.
+    /// No other field is parsed, because a server's instructions may not be valid text.
     #[derive(Deserialize)]
     struct Initialized {
         result: Settled,
@@ -579,7 +576,7 @@ pub(super) fn negotiated(answer: &[u8]) -> Option<String> {
     Some(answer.result.protocol_version)
 }
 
-/// What a body is encoded with, as far as it can be shown; none where it is plain.
+/// The body's content encoding, sanitized for display. `None` if it is not encoded.
 fn encoding(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(CONTENT_ENCODING)?.as_bytes();
     let named = String::from_utf8_lossy(value).trim().to_ascii_lowercase();
@@ -587,7 +584,7 @@ fn encoding(headers: &HeaderMap) -> Option<String> {
     (!is_plain).then(|| upstream_error::word(&named))
 }
 
-/// Some servers begin JSON with a byte order mark, which many readers refuse.
+/// Strips a byte order mark, which some servers send and many JSON parsers reject.
 fn without_mark(body: Bytes) -> Bytes {
     match body.strip_prefix(b"\xef\xbb\xbf") {
         Some(rest) => body.slice_ref(rest),

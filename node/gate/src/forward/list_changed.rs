@@ -13,11 +13,11 @@ use crate::call::Call;
 use crate::gate::Gate;
 use crate::grants::{self, Grant};
 
-/// A list that policies bear on.
+/// A kind of list that a policy can affect.
 struct ListKind {
     method: &'static str,
     notice: &'static str,
-    /// In `params.notifications` of a client that wants to hear of it.
+    /// The key in `params.notifications` by which a client subscribes to its changes.
     wanted: &'static str,
 }
 
@@ -39,15 +39,15 @@ static LISTS: [ListKind; 3] = [
     },
 ];
 
-/// What a client wants to hear of.
+/// The list changes that a client has subscribed to.
 pub(super) struct Subscriptions {
     lists: Vec<&'static ListKind>,
-    /// How often people had decided on the server's tools when the stream opened.
+    /// The number of review decisions on the server's tools when the stream opened.
     decisions: u64,
 }
 
 impl Subscriptions {
-    /// By a GET it is all.
+    /// Reads the subscriptions of `call`. A GET subscribes to all lists.
     pub(super) fn by(gate: &Gate, grant: &Grant, call: &Call) -> Self {
         let message = call.message();
         let wants = |list: &&ListKind| message.is_none_or(|m| m.is_to_hear_of(list.wanted));
@@ -57,14 +57,14 @@ impl Subscriptions {
         }
     }
 
-    /// What to say before a stream ends, since the grant or its policy is another one than when it
-    /// opened. None: all is as it was.
+    /// The last events to send if the stream must end because the grant, its policy or the accepted
+    /// tools have changed since it opened. `None` if nothing has changed.
     pub(super) async fn since(&self, exchange: &Exchange<'_>) -> Option<Vec<u8>> {
         let gate = exchange.gate;
         let Ok(grant) = grants::refresh(&gate.replica, exchange.grant) else {
             return Some(Vec::new());
         };
-        // A client that only listens never refreshes, so nobody else would ask for its account.
+        // A client that only listens never refreshes its token, so check its account here.
         if let Some((under, until)) = grant.sign_in()
             && until <= gate.replica.now()
             && !gate.servers.broker.confirm(under.id).await
@@ -91,13 +91,15 @@ impl Subscriptions {
     }
 }
 
-/// The answer to an `initialize` with the word that notices may come, where they may.
+/// Adds the tools' `listChanged` capability to an `initialize` response, if the policy lets such
+/// notifications through.
 pub(super) fn announced(exchange: &Exchange<'_>, answer: &[u8]) -> Option<Vec<u8>> {
     let may_hear = exchange.opens(LISTEN) || exchange.policy().is_some_and(|p| is_silent(p));
     may_hear.then(|| with_changing_tools(answer)).flatten()
 }
 
-/// Whether only the default denies listening. Notices about lists pass then, as `tools/list` does.
+/// Whether only the policy's default denies listening. List change notifications then still pass,
+/// as `tools/list` does.
 fn is_silent(policy: &Policy) -> bool {
     let verdict = policy.method(LISTEN);
     matches!(
@@ -106,7 +108,7 @@ fn is_silent(policy: &Policy) -> bool {
     )
 }
 
-/// Whether a request to listen opens an unrecorded stream of notices about lists, and no more.
+/// Whether a listen request opens an unrecorded stream that carries only list change notifications.
 pub(crate) async fn opens_notices(gate: &Gate, grant: &Grant, call: &Call) -> bool {
     let is_list = |key: Value<'_>| LISTS.iter().any(|list| key.is_str(list.wanted));
     let wants_only_lists = call.message().is_none_or(|message| {
@@ -121,14 +123,14 @@ pub(crate) async fn opens_notices(gate: &Gate, grant: &Grant, call: &Call) -> bo
     wants_only_lists && policy.is_some_and(|(_, policy)| is_silent(&policy))
 }
 
-/// What such a stream carries in place of a server's notice: the same notice, without the server's
-/// text. None: it tells of no list that the client may ask for.
+/// The gateway's own copy of a server's list change notification, without any of the server's text.
+/// `None` if it is not about a list that the client may request.
 pub(super) fn own_notice(exchange: &Exchange<'_>, method: &str) -> Option<String> {
     let list = LISTS.iter().find(|list| list.notice == method)?;
     (list.method == TOOLS_LIST || exchange.opens(list.method)).then(|| notice(exchange, method))
 }
 
-/// In the modern era it names the request that wanted it.
+/// Builds a notification. In the modern era it carries the ID of the subscribing request.
 fn notice(exchange: &Exchange<'_>, method: &str) -> String {
     let params = exchange.id().map(|id| {
         let id = id.token();

@@ -29,20 +29,19 @@ use crate::grants::Grant;
 use crate::record::ledger::{Ended, Handed};
 use crate::sessions::resumable::{Debt, LateAnswerUse};
 
-/// How often a quiet stream is looked at: whether its grant and policy are as they were.
+/// How often an open stream checks whether its grant or policy has changed.
 const CHECKED_EVERY: Duration = Duration::from_secs(1);
-/// What a call's own stream tells beside its answer. On one that was asked for only to get that
-/// answer, nothing else passes unless the policy lets the client listen.
+/// The notifications that belong to a call. On a stream that was opened only to resume a call, no
+/// others pass unless the policy lets the client listen.
 const OF_A_CALL: [&str; 2] = ["notifications/message", "notifications/progress"];
 
 /// The first event of a subscription in the modern era.
 const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
 
-/// A stream that has opened, or what came in its place.
+/// The result of opening a stream: the stream, or the response that came instead.
 pub(crate) struct OpenedStream<'a> {
-    /// For the book.
     pub(crate) outcome: Ended,
-    /// What its client wants to be told of a change of policy.
+    /// The list changes to announce when the policy changes.
     wanted: Subscriptions,
     came: StreamOrReply<'a>,
 }
@@ -52,7 +51,7 @@ enum StreamOrReply<'a> {
     Stream(Box<Exchange<'a>>, ReplyHead, ReplyBody),
 }
 
-/// Asks for the stream, and waits until the server has opened it.
+/// Requests the stream, and waits until the server has opened it.
 pub(crate) async fn open<'a>(
     gate: &'a Arc<Gate>,
     grant: &'a Grant,
@@ -107,13 +106,13 @@ pub(crate) async fn open<'a>(
 }
 
 impl OpenedStream<'_> {
-    /// Passes on what the server says until one of the three is gone, or the node stops.
+    /// Relays the server's events until the client, server or grant is gone, or the node stops.
     pub(crate) async fn follow(self, answer: &mut Answer) -> Result<Reply, Refusal> {
         match self.came {
             StreamOrReply::Not(reply) => reply,
             StreamOrReply::Stream(exchange, head, body) => {
                 answer.begin(head.reply);
-                // On the heap, as the exchange: a call waits for less.
+                // Boxed, like the exchange, to keep the future of an ordinary call small.
                 Box::pin(follow(&exchange, body, answer, &self.wanted)).await;
                 Ok(Reply::empty(StatusCode::OK))
             }
@@ -137,12 +136,12 @@ async fn follow(
             () = gate.health.stopping.cancelled() => return,
             () = exchange.moved() => return,
             _ = looks.tick() => {
-                // Under another policy it would be another stream: the client may ask for that.
+                // A changed policy ends the stream. The client may open a new one.
                 if let Some(notices) = wanted.since(exchange).await {
                     pass(exchange, answer, notices).await;
                     return;
                 }
-                // What is owed comes while the call may run, or not at all.
+                // A resumed call's response must arrive within the call's maximum duration.
                 let left = exchange.deadline_max.left(gate.clock.moment());
                 if exchange.follows.is_some() && left.is_zero() {
                     return;
@@ -193,7 +192,7 @@ async fn follow(
     }
 }
 
-/// What may go on of an event although the policy does not allow `subscriptions/listen`.
+/// Filters an event for a client whose policy does not allow `subscriptions/listen`.
 fn without_listening(exchange: &Exchange<'_>, mut event: Event) -> Option<Event> {
     event.raw = without_comments(&event.raw);
     let Some(ServerMessage::Notification { method }) = event.data.as_deref().map(inspect) else {
@@ -206,7 +205,8 @@ fn without_listening(exchange: &Exchange<'_>, mut event: Event) -> Option<Event>
     (is_of_call || is_task_news(&method) || method == ACKNOWLEDGED).then_some(event)
 }
 
-/// A client that takes nothing would hold its place for good. False: it is gone, or does so.
+/// Sends events with a timeout, so that a stalled client cannot hold its call slot forever. Returns
+/// false if the client is gone or stalled.
 async fn pass(exchange: &Exchange<'_>, answer: &Answer, raw: Vec<u8>) -> bool {
     if raw.is_empty() {
         return true;
@@ -215,13 +215,13 @@ async fn pass(exchange: &Exchange<'_>, answer: &Answer, raw: Vec<u8>) -> bool {
     tokio::time::timeout(exchange.gate.deadlines().body, passed).await == Ok(true)
 }
 
-/// What an event on a stream of a server's own is.
+/// The classification of an event on a server's notification stream.
 enum ServerEvent {
     Pass(Vec<u8>),
     Drop,
-    /// The answer to a call that a client may come back for.
+    /// The response to a resumable call.
     Owed(Event, RpcResponse, Arc<Debt>),
-    /// Holds a task.
+    /// A task status notification.
     Task(Event),
 }
 
@@ -248,7 +248,7 @@ fn judge(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
                 event.raw,
                 ReplyEvidence::default(),
             ))),
-            // Of all others only those to calls that are on record: a list would be unfiltered.
+            // Other responses pass only for recorded calls. A tool list would be unfiltered.
             Some(id) => match debt_of(exchange, id) {
                 Some(debt) => ServerEvent::Owed(event, answer, debt),
                 None => ServerEvent::Drop,
@@ -259,7 +259,7 @@ fn judge(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
     }
 }
 
-/// What the client gets of an answer that no record waits for.
+/// The event for a response that needs no new record.
 fn event_of(ending: Ending) -> Vec<u8> {
     let reply = judge_ending(as_event(ending)).reply;
     reply.map(|reply| reply.body.into()).unwrap_or_default()
@@ -270,7 +270,8 @@ fn debt_of(exchange: &Exchange<'_>, id: &Id) -> Option<Arc<Debt>> {
     owed.of(exchange.grant.id, exchange.session()?, id)
 }
 
-/// An answer on another stream than its call's: recorded before it passes, as any, or on record.
+/// Handles a response that arrives on a stream other than its call's. It passes only once it is
+/// recorded, now or earlier.
 async fn owed(
     exchange: &Exchange<'_>,
     mut event: Event,
@@ -299,7 +300,7 @@ async fn owed(
     })
 }
 
-/// An answer that comes after its own stream broke off.
+/// Records a response that arrives after its own stream broke off, and returns its event.
 async fn late(
     exchange: &Exchange<'_>,
     id: &Id,

@@ -26,8 +26,9 @@ use crate::grants::Grant;
 use crate::inventory::{self, ComparedList, PageExtent};
 use crate::record::ledger::Listed;
 
-/// Asks for the server's tools, and takes out those that the grant is not shown: the list for the
-/// book, what the client gets once it is there, and whether the gateway should ask for its own.
+/// Fetches the server's tools, and removes those that the grant may not see. Returns the list for
+/// the audit log, the response to send once that is recorded, and whether the gateway should poll
+/// the server for its own list.
 pub(crate) async fn list(
     gate: &Arc<Gate>,
     grant: &Grant,
@@ -40,7 +41,7 @@ pub(crate) async fn list(
     let exchange = Exchange::new(gate, grant, &call).await;
     let from_first = call.message().and_then(Message::params);
     let from_first = from_first.is_none_or(|params| params.get("cursor").is_none());
-    // A list is read whole, so no answer begins before it.
+    // A list is buffered in full, so no response is streamed before it.
     let (unused, _pending) = Answer::pair();
     let came = exchange.send(call, send_by, &unused).await;
     let came = came.map_err(|judged| unrecorded(judged.refusal()))?;
@@ -48,7 +49,7 @@ pub(crate) async fn list(
     let (head, before, came) = match came {
         Came::Whole { head, body } => {
             if !head.reply.status.is_success() {
-                // Its error passes, since a dual-era client falls back on it.
+                // Forward the error, because a client of both eras uses it to fall back.
                 let digest = in_force.as_ref().map(|(digest, _)| *digest);
                 let reply = judge_whole(&exchange, head.reply, &body).reply;
                 return Ok(unlisted(digest, reply.map_err(unrecorded)?));
@@ -69,7 +70,8 @@ pub(crate) async fn list(
     let (filtered, needs_survey) = compare_and_filter(&exchange, policy, &came, from_first).await?;
     let digest = in_force.map(|(digest, _)| digest);
     let page = match filtered {
-        // Nothing that is gathered asks anything of the client; of a whole error that is not said.
+        // `gather` has checked that a streamed error makes no request of the client. A buffered
+        // error has yet to be checked.
         ListReply::Error { bytes } => {
             let reply = match before {
                 Some(before) => head.body([before, bytes].concat()),
@@ -107,7 +109,7 @@ async fn compare_and_filter(
     came: &Filtered,
     is_first: bool,
 ) -> Result<(ListReply, bool), Refusal> {
-    // No policy shows nothing.
+    // Without a policy, no tool is shown.
     let shows = |tool: &str| policy.is_some_and(|policy| policy.shows(tool));
     let mut filtered = filter(exchange, came, |tool| shows(tool).into())?;
     let ListReply::Tools(page) = &mut filtered else {
@@ -145,7 +147,7 @@ async fn compare_and_filter(
     Ok((filtered, needs_survey))
 }
 
-/// Applies the policy's rules for results to the definitions that a client gets.
+/// Applies the policy's response rules to the definitions that a client receives.
 fn edit(policy: &Policy, definitions: &[String], entries: &mut HashMap<String, ListEntry>) {
     #[derive(Deserialize)]
     struct Named {
@@ -213,7 +215,7 @@ fn filter(
     Ok(filtered)
 }
 
-/// The server answered a `tools/list` with an error: nothing is shown, which is on record too.
+/// The result for a `tools/list` that the server rejected. The empty list is recorded too.
 fn unlisted(policy: Option<PolicyDigest>, reply: Reply) -> (Listed, Reply, bool) {
     let nothing = Sha256::digest(b"[]").into();
     let listed = Listed {

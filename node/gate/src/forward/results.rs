@@ -23,16 +23,17 @@ use crate::gate::Gate;
 use crate::inspect::Inspector;
 use crate::record::ledger::{Admitted, Handed};
 
-/// An answer as its client gets it.
+/// A response as its client receives it.
 pub(super) struct Delivered {
     pub(super) message: Bytes,
-    /// To what came; where nothing was removed, with what the gate has added to `_meta`.
+    /// Commits to the response as received. If nothing was removed, it includes the gateway's
+    /// additions to `_meta`.
     pub(super) evidence: ReplyEvidence,
     is_withheld: bool,
 }
 
 impl Forwarded {
-    /// Judges the server's answer by the policy that admitted the call.
+    /// Inspects the server's response under the policy that admitted the call.
     pub(crate) async fn inspect(&mut self, gate: &Gate, admitted: &Admitted, answer: &Answer) {
         let (Some(inspector), Ok(reply), true) =
             (&admitted.inspector, &mut self.reply, self.is_servers)
@@ -86,7 +87,7 @@ pub(super) async fn deliver(
     }
 }
 
-/// An event that is no answer, without what the rules find; none where they withhold it.
+/// Redacts an event that is not the call's response. `None` if the rules block it.
 pub(super) async fn of_event(inspector: &Inspector, event: Event) -> Option<Event> {
     match inspector.examine(event.data.clone()?.into()).await {
         Delivery::Unchanged => Some(event),
@@ -109,8 +110,8 @@ fn only_event(raw: &[u8]) -> Option<Event> {
 }
 
 impl Exchange<'_> {
-    /// The events that may go on, without what the rules find. Their labelled text is counted when
-    /// this returns. `is_delivered`: the client gets more than the final response.
+    /// Redacts the events and drops the blocked ones. Their labelled text has been counted when
+    /// this returns. `is_delivered` is true if the client gets more than the final response.
     pub(super) async fn inspected(&self, events: Vec<Event>, is_delivered: bool) -> Vec<Event> {
         if self.inspector.is_none() && self.policy().is_none_or(|policy| !policy.controls_tools()) {
             return events;
@@ -143,7 +144,7 @@ impl Exchange<'_> {
                     judged.push((Some(event), None));
                     continue;
                 }
-                // A late response and news of a task are inspected where they are recorded.
+                // Late responses and task notifications are inspected where they are recorded.
                 Some(_) | None => {
                     judged.push((Some(event), None));
                     continue;
@@ -167,7 +168,8 @@ impl Exchange<'_> {
         judged.into_iter().filter_map(pass).collect()
     }
 
-    /// Counts the labelled text that the inspector has passed. False: it must not be delivered.
+    /// Counts the labelled text that the inspector has passed. If this returns false, the text must
+    /// not be delivered.
     async fn count(&self, inspector: Option<&Inspector>) -> bool {
         let Some(inspector) = inspector else {
             return true;
@@ -182,14 +184,15 @@ impl Exchange<'_> {
         bytes == 0 || (is_known && count().await.is_ok())
     }
 
-    /// The response to a request that is no call, if the rules of `*` change it.
+    /// The filtered response to a request that is not a call, if the rules of `*` change it.
     pub(super) fn described(&self, response: &[u8]) -> Option<Vec<u8>> {
         let policy = self.policy().filter(|_| !self.is_of_call)?;
         policy.describing_response(response).map(String::into_bytes)
     }
 
-    /// Nobody can say which tool a log line or a report is of that comes outside a call, nor a log
-    /// line of a server that has one stream for all calls.
+    /// Whether a notification might escape the rules of its own tool. A log or progress
+    /// notification outside a call cannot be attributed to a tool, and neither can the log
+    /// notifications of a server that has one stream for all calls.
     fn may_be_of_another_tool(&self, method: &str) -> bool {
         let is_unplaced = match method {
             "notifications/message" => !self.is_of_call || self.grant.is_served_here(),

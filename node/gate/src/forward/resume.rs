@@ -9,7 +9,7 @@ use crate::record::ledger::Admitted;
 use crate::sessions::resumable::Debt;
 
 impl Exchange<'_> {
-    /// Begins to follow the stream of an admitted call. Without a session nobody could come back.
+    /// Makes an admitted call's stream resumable. Without a session, no client can resume it.
     pub(super) fn owe(&mut self, admitted: &Admitted, began: Moment) {
         if self.session().is_some() {
             let (key, position) = (admitted.committer(), admitted.position());
@@ -24,13 +24,13 @@ impl Exchange<'_> {
         }
     }
 
-    /// Goes on with the stream of a call whose client has come back.
+    /// Takes over the stream of a call whose client has reconnected.
     pub(super) async fn go_on(&mut self, debt: Arc<Debt>) {
         (self.is_of_call, self.inspector) = (true, debt.inspector.clone());
         self.follows = Some(debt.take_over(self.gate.deadlines().admit).await);
     }
 
-    /// Notes an event that the client gets: it may ask for what came after.
+    /// Remembers the ID of a delivered event, from which the client may resume.
     pub(super) fn may_resume_after(&self, event: Vec<u8>) {
         let Some((follows, session)) = self.follows.as_ref().zip(self.session()) else {
             return;
@@ -39,21 +39,21 @@ impl Exchange<'_> {
         owed.note(self.grant.id, session, self.id(), event, &follows.debt);
     }
 
-    /// Whether the client comes back by itself when its stream ends without the answer: since
-    /// 2025-11-25 it is told to.
+    /// Whether the client reconnects by itself when its stream ends without the response. The
+    /// protocol tells it to since 2025-11-25.
     pub(super) fn is_come_back_to(&self) -> bool {
         let session = self.session().filter(|_| self.follows.is_some());
         session.is_some_and(|session| session.protocol.as_str() >= "2025-11-25")
     }
 
-    /// Notes the answer of the call that is followed.
+    /// Remembers the response of the resumable call.
     pub(super) fn answered(&self, message: &[u8]) {
         if let Some(follows) = &self.follows {
             follows.debt.answered(message);
         }
     }
 
-    /// Returns once the client has asked for the rest on another stream.
+    /// Returns once the client has resumed the call on another stream.
     pub(super) async fn moved(&self) {
         match &self.follows {
             Some(follows) => follows.moved().await,

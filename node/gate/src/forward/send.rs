@@ -24,7 +24,7 @@ pub(super) fn route(gate: &Gate, grant: &Grant) -> Result<Arc<Route>, RouteError
     gate.servers.route(grant.holder(), &grant.upstream)
 }
 
-/// Puts the token of the server's connection into a request, and gives it. None: it has none.
+/// Adds the server's OAuth token to a request, and returns it. `None` if the server uses no OAuth.
 pub(super) fn authorize(
     gate: &Gate,
     grant: &Grant,
@@ -88,7 +88,7 @@ pub(super) async fn send(
         signed.ok_or(NotSent::NoSigningKey)?;
     }
     let may_ask = if route.is_kept() {
-        // As of now. Without a policy that compiles: nothing.
+        // Use the current policy. Without one that compiles, the server may request nothing.
         let policy = gate.policies.in_force(grant).await.ok().flatten();
         policy.map_or_else(MayAsk::nothing, |(_, policy)| may_ask(policy))
     } else {
@@ -99,11 +99,11 @@ pub(super) async fn send(
     sent.await
 }
 
-/// Refuses a call whose server needs a credential or a token that is not to be had. Says how long
-/// it has waited for an issuer.
+/// Rejects a call whose server needs a credential or a token that is not available. Returns the
+/// time spent waiting for a token issuer.
 pub(crate) async fn get_credentials(gate: &Gate, grant: &Grant) -> Result<Duration, Refusal> {
     let mut waited = Duration::ZERO;
-    // A definition that leads nowhere is told of where it is used.
+    // An invalid server definition is reported when the call is sent.
     let Ok(route) = route(gate, grant) else {
         return Ok(waited);
     };

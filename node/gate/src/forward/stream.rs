@@ -19,54 +19,53 @@ use crate::answer::reply::{Answer, Reply};
 use crate::answer::upstream_error::{CALL_MAX, Trouble};
 use crate::commitments::ReplyEvidence;
 
-/// The notification by which a server says that it is at work.
+/// The notification by which a server reports progress.
 const PROGRESS: &str = "notifications/progress";
 
-/// How a reply ended.
+/// How a response ended.
 pub(super) enum Ending {
-    /// The client hung up, which cancels a modern call, or cancelled it by a message.
+    /// The client disconnected, which cancels a modern call, or sent a cancellation.
     Cancelled,
-    /// The node stops, and the drain is over.
+    /// The node is stopping, and the drain period has ended.
     Cut,
-    /// The message that answers the call: a body, or an event's raw bytes.
+    /// The call's response: a body, or an event's raw bytes.
     Final {
         answer: RpcResponse,
         raw: Bytes,
         evidence: ReplyEvidence,
     },
-    /// The stream ended after an event id: the server may deliver the rest elsewhere.
+    /// The stream ended after an event ID, so the server may deliver the rest on another stream.
     Resumable,
-    /// No answer that can be passed on.
+    /// There is no response that can be forwarded.
     Trouble(Trouble),
-    /// The client took nothing until the call's deadline passed.
+    /// The client read nothing until the call's deadline passed.
     Untaken,
-    /// The answer asks something of the client that the policy does not allow.
+    /// The response makes a request of the client that the policy does not allow.
     Withheld { reply: Reply },
 }
 
-/// A stream that was read whole.
+/// A fully buffered stream.
 pub(super) struct Gathered {
-    /// What came before the final event, without the server's requests.
+    /// The events before the final one, without the server's requests.
     pub(super) before: Vec<u8>,
-    /// The final event.
     pub(super) last: Event,
 }
 
 /// What to do with one event.
 pub(super) enum EventAction {
     Pass(Vec<u8>),
-    /// Passes, and says that the server is at work: the call's deadline begins anew.
+    /// Forward the event. It shows that the server is working, so the call's timeout restarts.
     Report(Vec<u8>),
     Drop,
-    /// Not for this client: what it is, should no answer follow.
+    /// Drop an unexpected event. The text describes it, in case no response follows.
     Odd(&'static str),
-    /// Holds a task: it passes as the answer to a question for that.
+    /// A task status notification, which is handled like a response to `tasks/get`.
     Task(Event),
     End(Event, RpcResponse),
 }
 
-/// Passes events to the client until the final one, which it holds back. A client that takes no
-/// events gets that one's message. How the stream ended, and its bytes.
+/// Relays events to the client until the final one, which is held back. A client that does not
+/// accept events gets only the final message. Returns how the stream ended, and its size in bytes.
 pub(super) async fn follow(
     exchange: &Exchange<'_>,
     mut body: ReplyBody,
@@ -76,7 +75,7 @@ pub(super) async fn follow(
     let followed = follow_to_end(exchange, &mut body, answer, &mut bytes).await;
     let ending = match followed {
         Ok(ending) => {
-            // Most often only the end mark is missing.
+            // Drain the body. Usually only its terminator is left.
             body.read_on(&exchange.gate.tasks);
             ending
         }
@@ -86,7 +85,7 @@ pub(super) async fn follow(
     (ending, bytes)
 }
 
-/// The answer's ending; an error where none came.
+/// Returns `Ok` if the call's response arrived, and otherwise `Err` with the reason.
 async fn follow_to_end(
     exchange: &Exchange<'_>,
     body: &mut ReplyBody,
@@ -101,7 +100,7 @@ async fn follow_to_end(
         let data = match next(exchange, body, answer, until).await {
             Ok(Some(data)) => data,
             Ok(None) if resumable => return Err(Ending::Resumable),
-            // To who comes back the server may deliver the rest, also after a broken connection.
+            // A client that reconnects can get the rest, even after a broken connection.
             Err(Ending::Trouble(Trouble::Cut)) if resumable && exchange.is_come_back_to() => {
                 return Err(Ending::Resumable);
             }
@@ -134,9 +133,9 @@ async fn follow_to_end(
                     if let Some(id) = id {
                         exchange.may_resume_after(id);
                     }
-                    // A client that is gone stops nothing in the legacy era; the modern one is
-                    // seen to in `next`. One that takes nothing holds its call no longer than
-                    // its server may.
+                    // A client disconnect cancels nothing in the legacy era, and `next` handles it
+                    // in the modern era. A stalled client can hold up its call only as long as the
+                    // server could.
                     let passed = tokio::time::timeout(until.left(now), answer.chunk(raw.into()));
                     let passed = tokio::select! {
                         passed = passed => passed.is_ok(),
@@ -175,8 +174,8 @@ fn end(exchange: &Exchange<'_>, event: Event, answered: RpcResponse) -> Result<E
     Ok(exchange.end(answered, event.raw, evidence))
 }
 
-/// Reads a stream whole, for replies that are looked into before anything passes. No request of
-/// the server can be answered meanwhile, so all are denied.
+/// Buffers a whole stream, for responses that are examined before anything is forwarded. The client
+/// cannot respond to server requests meanwhile, so all are denied.
 pub(super) async fn gather(
     exchange: &Exchange<'_>,
     mut body: ReplyBody,
@@ -210,7 +209,7 @@ async fn gather_to_end(exchange: &Exchange<'_>, body: &mut ReplyBody) -> Result<
                 EventAction::Pass(raw) | EventAction::Report(raw) => before.extend_from_slice(&raw),
                 EventAction::Drop | EventAction::Task(_) => {}
                 EventAction::Odd(what) => odd = Some(what),
-                // Nothing that is read whole may ask anything of the client.
+                // A buffered response must not make any request of the client.
                 EventAction::End(_, answered)
                     if answered.class == ResponseClass::InputRequired
                         || exchange.denied(&answered.asks).is_some() =>
@@ -238,7 +237,7 @@ fn without_answer(odd: Option<&'static str>) -> Trouble {
     odd.map_or(Trouble::Ended, Trouble::unreadable)
 }
 
-/// The next bytes; `None` at the end.
+/// The next bytes of the body, or `None` at its end.
 async fn next(
     exchange: &Exchange<'_>,
     body: &mut ReplyBody,
@@ -268,7 +267,7 @@ async fn next(
     }
 }
 
-/// Which deadline has passed.
+/// The error for the timeout that has expired.
 fn late(exchange: &Exchange<'_>, until: Moment) -> Trouble {
     let deadlines = &exchange.gate.deadlines();
     if until == exchange.deadline_max && until != exchange.deadline {
@@ -298,7 +297,7 @@ fn judge(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventActio
     let Some(data) = event.data.as_deref().filter(|data| !data.is_empty()) else {
         return EventAction::Pass(event.raw);
     };
-    // An answer may be larger than all else.
+    // Only the response may exceed `limits.event_bytes`.
     let limit = exchange.gate.limits.event_bytes;
     let fits = event.raw.len() <= limit;
     let left_out = |what: &str| {

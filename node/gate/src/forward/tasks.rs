@@ -15,18 +15,19 @@ use crate::commitments::ReplyEvidence;
 use crate::read::{Listener, for_task};
 use crate::record::ledger::{Ended, Handed};
 
-/// What to do with an event that holds a task.
+/// Decides what to do with a task status notification.
 pub(super) async fn judge(exchange: &Exchange<'_>, event: Event) -> EventAction {
-    // On the heap: it comes to all that a call comes to, and almost no stream has one.
+    // Boxed, because the future is as large as a whole call's, and few streams need it.
     Box::pin(passed(exchange, &event))
         .await
         .map_or(EventAction::Drop, EventAction::Pass)
 }
 
-/// What the client gets of a notification of a task. That is on record when this returns.
+/// The event that the client gets for a task notification. It is recorded before this returns.
 async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
     let message = event.data.as_deref().unwrap_or_default();
-    // By what the client may ask for: denials of what it did not ask would only fill the book.
+    // Check the policy first. Denials of requests that the client never made would only fill the
+    // audit log.
     if !exchange.opens(TASKS_GET) {
         return None;
     }

@@ -15,21 +15,21 @@ use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::Reply;
 use crate::limits::{Deadlines, Limits};
 
-/// How often `limits.body_bytes` a body may hold that is refused, and is read to its end all the
-/// same: for the id that the answer needs, and since many clients read no answer before they have
-/// sent all.
+/// A rejected body is still read to its end, up to this multiple of `limits.body_bytes`. The error
+/// response needs the request ID, and many clients read no response until they have sent
+/// everything.
 const DROPPED: usize = 16;
-/// For a client that still sends to send more of such a body.
+/// How long to wait for more of a rejected body.
 const BODY_STALLED_AFTER: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// The body of a request, before it is read.
 #[derive(Debug)]
 pub(super) struct RequestBody {
     incoming: Incoming,
     declared: Option<usize>,
     era: Era,
-    /// Looks for the id in what is dropped. None where a part went elsewhere: the rest alone could
-    /// be read as a message that it is not.
+    /// Searches a discarded body for the request ID. `None` if a part of the body was consumed
+    /// elsewhere, because the rest alone could be mistaken for a different message.
     glimpse: Option<Glimpse>,
 }
 
@@ -51,7 +51,7 @@ impl RequestBody {
         self.era
     }
 
-    /// Reads all of it, at most `bytes_max`, within `time`.
+    /// Reads the whole body, at most `bytes_max`, within `time`.
     pub(super) async fn take(
         &mut self,
         bytes_max: usize,
@@ -64,7 +64,7 @@ impl RequestBody {
         let glimpse = self.glimpse.take();
         let read = async {
             while let Some(frame) = self.incoming.frame().await {
-                // A body that breaks off is a client that left: nobody reads the answer.
+                // A truncated body means that the client has left, so the error does not matter.
                 let Ok(data) = frame.map_err(|_broken| Refusal::BodyLate)?.into_data() else {
                     continue;
                 };
@@ -82,8 +82,8 @@ impl RequestBody {
         Ok(body.freeze())
     }
 
-    /// Whom a refusal is for that no message was read for. What is left of the body is read and
-    /// dropped, within bounds; beyond them there is no id.
+    /// Finds the request's ID and era, to reject a request whose message was not parsed. Reads and
+    /// discards the rest of the body. If that exceeds the size or time limit, there is no ID.
     pub(super) async fn sender(&mut self, limits: &Limits, deadlines: &Deadlines) -> Asker {
         let bytes_max = limits.body_bytes.saturating_mul(DROPPED);
         let is_endless = usize::try_from(self.incoming.size_hint().lower())
@@ -104,7 +104,7 @@ impl RequestBody {
         }
     }
 
-    /// What a client gets of which no message was read.
+    /// The response that rejects a request whose message was not parsed.
     pub(super) async fn refuse(
         &mut self,
         limits: &Limits,

@@ -15,17 +15,17 @@ use super::Door;
 use crate::answer::refusal::Refusal;
 use crate::inbound::{OwnNames, without_port};
 
-/// Between two lines of one kind.
+/// The minimum time between two warnings of the same kind.
 const NOTICE_EVERY: Duration = Duration::from_secs(60);
-/// Bytes of what a stranger sent that are repeated.
+/// The most bytes of untrusted input that a warning quotes.
 const REPEATED: usize = 128;
 
-/// When each kind was last told.
+/// When each kind of warning was last logged.
 #[derive(Debug, Default)]
 pub(super) struct Notices(Mutex<BTreeMap<&'static str, Moment>>);
 
 impl Notices {
-    /// Whether it is time for a line of this kind.
+    /// Whether a warning of this kind may be logged now.
     fn is_due(&self, kind: &'static str, now: Moment) -> bool {
         let mut told = self.0.lock();
         let last = told.get(kind).copied();
@@ -38,14 +38,14 @@ impl Notices {
 }
 
 impl Door {
-    /// Tells of a connection on which no request could be read.
+    /// Warns about a connection on which no request could be read.
     pub(crate) fn unread(&self, kind: &'static str, why: &str) {
         if self.notices.is_due(kind, self.clock.moment()) {
             tracing::warn!("rejected a client: {why}");
         }
     }
 
-    /// Tells of a request that was refused for its head.
+    /// Warns about a request that was rejected for its request line or headers.
     pub(crate) fn refused(&self, refusal: &Refusal, head: &Parts) {
         if self.notices.is_due(refusal.label(), self.clock.moment()) {
             let why = why(refusal, head, &self.names(), &self.base_url);
@@ -92,7 +92,7 @@ fn why(refusal: &Refusal, head: &Parts, names: &OwnNames, base_url: &str) -> Str
     }
 }
 
-/// What a stranger sent, safe to repeat in a line.
+/// Sanitizes untrusted input for the process log.
 fn shown(text: &str) -> String {
     let visible = text
         .chars()
@@ -138,7 +138,7 @@ mod tests {
             line.contains("http.allowed_origins = [\"https://a.example:1\"]"),
             "{line}"
         );
-        // Every sandboxed page of the internet has this one.
+        // Every sandboxed page on the internet has this origin.
         let page = Request::post("/").header("Origin", "null");
         assert!(!told(&Refusal::OriginForbidden, page).contains("allowed_origins"));
         let line = told(&Refusal::VersionUnsupported, Request::post("/"));

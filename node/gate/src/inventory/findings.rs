@@ -10,20 +10,20 @@ use tollbook_state::command::{Definition, ServerId};
 
 use super::ListedTool;
 
-/// Bytes that compiling the schemas of one list may make. Further ones get no notes.
+/// The budget for the compiled schemas of one list. Schemas beyond it are not examined.
 const SCHEMAS_BYTES_MAX: usize = 128 << 20;
-/// Characters of a name that a finding repeats.
+/// The most characters of a name that a finding quotes.
 const NAME_CHARS_MAX: usize = 64;
-/// Words at the start of a tool's name that its server's texts may leave out.
+/// How many leading words of a tool's name its server's texts may leave out.
 const PREFIXES_MAX: usize = 2;
-/// Characters of one note. All findings of a tool together stay within the state's limit.
+/// The most characters of one note, so that all of a tool's findings fit the state's limit.
 const NOTE_CHARS_MAX: usize = 170;
 
-/// A tool that another one could be taken for.
+/// A tool that another one could be mistaken for.
 struct Neighbour {
     name: String,
     hash: [u8; 32],
-    /// The name of its server, if that is another one.
+    /// The name of the tool's server, if it is a different server.
     elsewhere: Option<String>,
 }
 
@@ -54,19 +54,19 @@ impl Neighbour {
 /// Examines the changed tools of one list.
 pub(super) struct Examiner {
     neighbours: Vec<Neighbour>,
-    /// Places in `neighbours`, by each key of their names.
+    /// Indexes into `neighbours`, by each lookalike key of their names.
     by_key: HashMap<String, Vec<usize>>,
     /// The names of this server's tools, and their endings: `update_issue` of `jira_update_issue`.
     own_names: HashSet<String>,
     /// Nodes of earlier releases quarantine for every finding, so notes wait for the upgrade.
     takes_notes: bool,
-    /// The most bytes of one text, and what is left for all further ones.
+    /// The size limit for one definition's text, and the remaining budget for all texts.
     room: (usize, usize),
     schema_bytes: usize,
 }
 
 impl Examiner {
-    /// Only copies, since the state is locked meanwhile.
+    /// Only copies data, because the state is locked meanwhile.
     pub(super) fn new(state: &State, server: ServerId) -> Self {
         Self {
             neighbours: Neighbour::all(state, server),
@@ -162,7 +162,7 @@ impl Examiner {
         }
     }
 
-    /// Honest servers share names all the time, and each has its own endpoint. So this is a note.
+    /// Only a note, because legitimate servers often share names, and each has its own endpoint.
     fn same_name(&self, tool: &ListedTool) -> Option<String> {
         let other = self.alike(&tool.name).find(|one| {
             one.name == tool.name && one.elsewhere.is_some() && one.hash != tool.hash
@@ -178,7 +178,7 @@ impl Examiner {
                 keys.filter_map(|key| self.neighbours.get(*self.by_key.get(&key)?.first()?));
             first.find(|one| one.elsewhere.is_some())
         };
-        // A read-only copy of a server speaks of tools that only the full one lists.
+        // A read-only copy of a server mentions tools that only the full server lists.
         let is_twin = |one: &&Neighbour| one.hash == tool.hash && one.elsewhere.is_some();
         let twin = self.alike(&tool.name).find(is_twin);
         let is_own = |word: &str| {
@@ -194,7 +194,7 @@ impl Examiner {
         ))
     }
 
-    /// What a policy's `schema` will not check of this tool's arguments.
+    /// Notes on the parts of this tool's schema that a policy's `schema` rule does not check.
     fn unchecked(&mut self, tool: &ListedTool) -> Vec<String> {
         let note = |text: &str| format!("unchecked: {}", cut(text, NOTE_CHARS_MAX));
         let Some(schema) = tool.definition.input_schema() else {

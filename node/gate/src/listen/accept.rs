@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 
-/// After a failure, before the listener is asked again.
+/// The pause after a failed `accept`.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// The next connection, and where it comes from. Dropping the future loses none.
+/// The next connection and its source address. Cancel safe: dropping the future loses none.
 pub async fn next_connection(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {

@@ -12,21 +12,21 @@ use http::{HeaderMap, Method, StatusCode};
 use crate::answer::reply::Reply;
 use crate::inbound::OwnNames;
 
-/// What clients send. A page may send other headers, too, if it asks for them: which of them a
-/// server is told is decided later, and for all clients alike.
+/// The request headers that are always allowed. A page may ask to send others too. Which of them
+/// reach a server is decided later, in the same way for all clients.
 const SENT: &str = "accept, authorization, content-type, last-event-id, mcp-method, mcp-name, \
     mcp-protocol-version, mcp-session-id";
-/// What clients must be able to read.
+/// The response headers that clients must be able to read.
 const READ: HeaderValue = HeaderValue::from_static(
     "Mcp-Session-Id, MCP-Protocol-Version, WWW-Authenticate, Retry-After, Allow, Tollbook-Receipt",
 );
-/// Seconds for which a browser need not ask again.
+/// How many seconds a browser may cache a preflight response.
 const KEPT_S: HeaderValue = HeaderValue::from_static("600");
-/// Asked where a page of the internet calls an address of a local network.
+/// Sent when a public web page calls an address on a private network.
 const PRIVATE_ASKED: HeaderName = HeaderName::from_static("access-control-request-private-network");
 const PRIVATE_ALLOWED: HeaderName = HeaderName::from_static("access-control-allow-private-network");
 
-/// The origin of the page that asks, if such pages may call the gate.
+/// The request's origin, if its pages may call the gateway.
 pub(crate) fn origin(headers: &HeaderMap, names: &OwnNames) -> Option<HeaderValue> {
     let mut origins = headers.get_all(ORIGIN).iter();
     let origin = origins.next().filter(|_| origins.next().is_none())?;
@@ -34,7 +34,7 @@ pub(crate) fn origin(headers: &HeaderMap, names: &OwnNames) -> Option<HeaderValu
     is_known.then(|| origin.clone())
 }
 
-/// Whether a browser asks for a page, which needs no token: the page's own request will.
+/// Whether this is a preflight request. It needs no token, unlike the request that follows.
 pub(crate) fn is_question(head: &Parts) -> bool {
     let headers = &head.headers;
     head.method == Method::OPTIONS
@@ -42,7 +42,7 @@ pub(crate) fn is_question(head: &Parts) -> bool {
         && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD)
 }
 
-/// The answer to such a question about a page that may call the gate.
+/// The response to a preflight request from an allowed origin.
 pub(crate) fn answer(asked: &HeaderMap) -> Reply {
     let more = asked.get(ACCESS_CONTROL_REQUEST_HEADERS);
     let more = more.and_then(|names| names.to_str().ok()).unwrap_or("");
@@ -69,8 +69,8 @@ pub(crate) fn answer(asked: &HeaderMap) -> Reply {
     reply
 }
 
-/// Lets a page of this origin read an answer. Every answer says that it depends on who asks, so
-/// that nobody keeps one for another.
+/// Lets a page of this origin read the response. Every response has `Vary: Origin`, so that no
+/// cache serves it to another origin.
 pub(crate) fn show(headers: &mut HeaderMap, origin: Option<HeaderValue>) {
     headers.insert(VARY, HeaderValue::from_static("Origin"));
     if let Some(origin) = origin {

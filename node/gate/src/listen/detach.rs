@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::answer::reply::{AnswerBody, Pending};
 
-/// A call on its way, which may panic. Dropped before its end it goes on as a task.
+/// An in-flight call, which may panic. If it is dropped unfinished, it continues as a task.
 struct RunningCall<'t> {
     call: Option<CatchUnwind<AssertUnwindSafe<BoxFuture<'static, ()>>>>,
     tasks: &'t TaskTracker,
@@ -25,7 +25,7 @@ impl Future for RunningCall<'_> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         if let Some(call) = &mut self.call {
-            // A panic ends the call and no other of the connection. What it held goes with it.
+            // A panic ends only this call, not the connection, and drops the call's resources.
             drop(ready!(call.poll_unpin(context)));
             self.call = None;
         }
@@ -41,8 +41,8 @@ impl Drop for RunningCall<'_> {
     }
 }
 
-/// Carries `call` until `pending` has its answer, or the beginning of one. `None`: the call ended
-/// without one (it panicked).
+/// Polls `call` until `pending` has the response, or its headers. `None` if the call panicked
+/// before it responded.
 pub(super) async fn carry(
     tasks: &TaskTracker,
     call: BoxFuture<'static, ()>,

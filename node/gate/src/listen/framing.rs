@@ -2,16 +2,17 @@
 //! its length in two ways, hyper silently picks one. A proxy may have picked the other, and the two
 //! would then disagree on where the request ends.
 
-/// Bytes of a line that are looked at. Lines that frame a body are shorter.
+/// How many bytes of each line are examined. Lines that frame a body are shorter.
 const LINE: usize = 256;
 
-/// See the module. What it cannot follow hyper does not serve.
+/// Tracks the request boundaries on one connection. hyper rejects any input that this cannot
+/// follow.
 #[derive(Debug)]
 pub(super) struct Framing {
     part: RequestPart,
     /// The line that is being read.
     line: Vec<u8>,
-    /// Heads that were read to their end.
+    /// The number of complete request heads.
     heads: u64,
     head: HeadProgress,
 }
@@ -20,17 +21,17 @@ pub(super) struct Framing {
 enum RequestPart {
     /// Request line and headers.
     Head,
-    /// A body of a known length, or a chunk: what is left of it.
+    /// A body of known length, or a chunk, with its remaining bytes.
     Bytes { left: u64, chunked: bool },
-    /// The line that says how long a chunk is.
+    /// A chunk's size line.
     Size,
-    /// Behind the last chunk.
+    /// The trailer after the last chunk.
     Trailer,
-    /// None of this is HTTP.
+    /// The input is not valid HTTP.
     Lost,
 }
 
-/// What a head says so far.
+/// The framing headers of the current request so far.
 #[derive(Debug, Default)]
 struct HeadProgress {
     has_begun: bool,
@@ -50,8 +51,8 @@ impl Default for Framing {
 }
 
 impl Framing {
-    /// Reads on. Returns the number of the first request among these bytes whose length is said in
-    /// two ways, counted from 1 on the connection.
+    /// Consumes more input. Returns the number of the first request in `bytes` that specifies its
+    /// length in two ways, counted from 1 on the connection.
     pub(super) fn follow(&mut self, mut bytes: &[u8]) -> Option<u64> {
         let mut twofold = None;
         while !bytes.is_empty() {
@@ -87,17 +88,17 @@ impl Framing {
         twofold
     }
 
-    /// How many heads were read to their end.
+    /// The number of complete request heads.
     pub(super) fn heads(&self) -> u64 {
         self.heads
     }
 
-    /// Whether the connection stands between two requests.
+    /// Whether the connection is between two requests.
     pub(super) fn is_between(&self) -> bool {
         self.part == RequestPart::Head && !self.head.has_begun && self.line.is_empty()
     }
 
-    /// Whether this ended a head that says the length in two ways.
+    /// Returns whether this line ended a head that specifies the length in two ways.
     fn end_line(&mut self) -> bool {
         let is_cut = self.line.len() >= LINE;
         let line = self.line.trim_ascii_end();
@@ -107,7 +108,7 @@ impl Framing {
                 self.head.read(line, is_cut);
                 false
             }
-            // Empty lines may stand before a request.
+            // Empty lines may precede a request.
             RequestPart::Head if !self.head.has_begun => false,
             RequestPart::Head => {
                 self.heads = self.heads.saturating_add(1);
@@ -126,7 +127,7 @@ impl Framing {
                 self.part = match size(line) {
                     None => RequestPart::Lost,
                     Some(0) => RequestPart::Trailer,
-                    // With the line's end that follows a chunk.
+                    // Include the CRLF that follows a chunk.
                     Some(size) => RequestPart::Bytes {
                         left: size.saturating_add(2),
                         chunked: true,
@@ -156,7 +157,7 @@ impl HeadProgress {
             let text = std::str::from_utf8(value).unwrap_or_default();
             self.length = Some(text.trim().parse().unwrap_or(0));
         } else if name.eq_ignore_ascii_case(b"transfer-encoding") {
-            // One that does not fit the line is no plain `chunked`.
+            // A value that exceeds the line limit is not a plain `chunked`.
             let codings = value.split(|byte| *byte == b',').count();
             self.codings = self.codings.saturating_add(codings + usize::from(is_cut));
         }
@@ -178,7 +179,7 @@ mod tests {
     const CHUNKED: &str = "POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n\
         A;x=y\r\n0\r\n\r\n\r\nabc\r\n0\r\nTrailer: x\r\n\r\n";
 
-    /// Whatever pieces it comes in.
+    /// Checks that the result is the same for whole and for byte-by-byte input.
     fn twofold(bytes: &str) -> (Option<u64>, Framing) {
         let mut whole = Framing::default();
         let found = whole.follow(bytes.as_bytes());

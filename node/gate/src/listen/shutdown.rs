@@ -18,11 +18,11 @@ use tokio_util::sync::CancellationToken;
 const WORD: &[u8] =
     b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
 
-/// A socket that says so before it is shut down.
+/// A socket that sends the 408 response before it shuts down, if the node is stopping.
 pub(super) struct Farewell<S> {
     io: TokioIo<S>,
     stopping: CancellationToken,
-    /// Whether the client knows already: its last reply said that the connection ends.
+    /// Whether the client already knows, because its last response had `Connection: close`.
     told: Arc<AtomicBool>,
     left: &'static [u8],
 }
@@ -65,7 +65,7 @@ impl<S: AsyncWrite + Unpin> Write for Farewell<S> {
         Pin::new(&mut self.io).poll_flush(context)
     }
 
-    /// hyper calls it when all else is written.
+    /// hyper calls this after everything else is written.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
         while self.is_due() && !self.left.is_empty() {
             let left = self.left;

@@ -14,29 +14,29 @@ use tokio::time::{Sleep, sleep};
 
 use super::framing::Framing;
 
-/// For a client that still sends to send more. Its answer is on the way meanwhile.
+/// How long a closing connection waits for more input, while the client receives its response.
 const LINGER: Duration = Duration::from_secs(1);
-/// For all that it sends meanwhile, or one byte now and then would keep its connection.
+/// The limit for the total wait. Otherwise a trickle of bytes would keep the connection open.
 const LINGER_MAX: Duration = Duration::from_secs(30);
-/// Bytes that it may send meanwhile.
+/// The most input bytes that a closing connection discards.
 const LINGER_BYTES: u64 = 64 << 20;
-/// Longer than any head that hyper answers with by itself.
+/// Longer than any response head that hyper generates by itself.
 const OWN_HEAD: usize = 256;
 
-/// What is known of a connection beside its requests.
+/// Connection-level state, shared between the socket wrapper and the request handler.
 #[derive(Debug, Default)]
 pub(super) struct ConnectionFacts {
-    /// Requests that were handed over.
+    /// The number of requests passed to the handler.
     served: AtomicU64,
-    /// The first request whose length is said in two ways; 0: none.
+    /// The number of the first request that specifies its length in two ways, or 0.
     twofold: AtomicU64,
-    /// The status of hyper's own refusal; 0: none.
+    /// The status of hyper's own error response, or 0.
     refused: AtomicU16,
-    /// How the client began.
+    /// The protocol that the client's first bytes indicate.
     opening: OnceLock<SpokenProtocol>,
 }
 
-/// The protocol that a client takes this port for.
+/// The protocol that a client speaks on this port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SpokenProtocol {
     Http,
@@ -55,13 +55,13 @@ impl SpokenProtocol {
 }
 
 impl ConnectionFacts {
-    /// Counts a request that was handed over. Whether its length is said in two ways.
+    /// Counts a request for the handler. Returns whether it specifies its length in two ways.
     pub(super) fn serve(&self) -> bool {
         let before = self.served.fetch_add(1, Ordering::Relaxed);
         self.twofold.load(Ordering::Relaxed) == before.saturating_add(1)
     }
 
-    /// Why hyper refused a request by itself, if it did: a word for the kind, and a sentence.
+    /// Why hyper rejected a request by itself, if it did: a label and an explanation.
     pub(super) fn why(&self) -> Option<(&'static str, &'static str)> {
         match (self.opening.get(), self.refused.load(Ordering::Relaxed)) {
             (Some(SpokenProtocol::Tls), _) => Some((
@@ -87,12 +87,12 @@ impl ConnectionFacts {
     }
 }
 
-/// See the module.
+/// A client socket that explains hyper's own rejections, and lingers before it closes.
 pub(super) struct WatchedStream<S> {
     stream: S,
     findings: Arc<ConnectionFacts>,
     framing: Framing,
-    /// What is written in the place of a head without a body, and how long that was.
+    /// The bytes to write instead of hyper's bodiless response, and that response's length.
     instead: Option<(Vec<u8>, usize)>,
     is_shut: bool,
     lingers: Option<Pin<Box<Sleep>>>,
@@ -114,8 +114,8 @@ impl<S> WatchedStream<S> {
         }
     }
 
-    /// What goes out in the place of `bytes`, if they are a refusal of hyper's own. Our answers all
-    /// have a header that it does not know.
+    /// The replacement for `bytes`, if they are hyper's own error response. All of the gateway's
+    /// responses have `X-Content-Type-Options`, which hyper never sets.
     fn instead(&self, bytes: &[u8]) -> Option<Vec<u8>> {
         let is_serving = self.framing.heads() == self.findings.served.load(Ordering::Relaxed);
         let is_idle = is_serving && self.framing.is_between();
@@ -146,7 +146,7 @@ impl<S> WatchedStream<S> {
     }
 }
 
-/// A whole answer that ends the connection.
+/// A complete HTTP response that closes the connection.
 fn refusal(status: &str, text: &str) -> Vec<u8> {
     let length = text.len().saturating_add(1);
     format!(
@@ -157,8 +157,8 @@ fn refusal(status: &str, text: &str) -> Vec<u8> {
 }
 
 impl<S: AsyncRead + Unpin> WatchedStream<S> {
-    /// Reads and drops what still comes: a connection that is closed with something unread breaks,
-    /// and with it the answer.
+    /// Discards further input. Closing a socket with unread data resets the connection, and the
+    /// client would lose the response.
     fn poll_linger(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let gives_up = || Box::pin(sleep(LINGER_MAX));
         let gives_up = self.gives_up.get_or_insert_with(gives_up);
@@ -186,7 +186,7 @@ impl<S: AsyncRead + Unpin> WatchedStream<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> WatchedStream<S> {
-    /// Answers a client whose request cannot be read here, and hangs up.
+    /// Responds to a client whose request cannot be read, and closes the connection.
     pub(super) async fn refuse(&mut self, status: &str, text: &str) -> Result<()> {
         self.findings.refused.store(400, Ordering::Relaxed);
         self.stream.write_all(&refusal(status, text)).await?;
@@ -209,7 +209,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
                 .get_or_init(|| SpokenProtocol::of(read));
         }
         if let Some(number) = self.framing.follow(read) {
-            // The first: the connection ends with it.
+            // Only the first such request matters, because it ends the connection.
             let twofold = &self.findings.twofold;
             if twofold.load(Ordering::Relaxed) == 0 {
                 twofold.store(number, Ordering::Relaxed);

@@ -27,7 +27,7 @@ use crate::sender::{SenderFault, VerifiedProof};
 /// Stands for all servers in the scope `mcp:NAME`.
 pub const ALL_SERVERS: &str = "*";
 
-/// Answers all that is not MCP. It runs to its end, also where the client hangs up.
+/// Handles all non-MCP requests. It runs to completion even if the client disconnects.
 pub type Routes = Box<dyn Fn(Parts, Incoming) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>;
 
 /// Verifies the proof of possession in a request with this method and URL, and perhaps this access
@@ -35,13 +35,12 @@ pub type Routes = Box<dyn Fn(Parts, Incoming) -> BoxFuture<'static, Response<Byt
 pub type ProofCheck =
     fn(&HeaderMap, (&Method, &str), Option<&str>, Micros) -> Result<VerifiedProof, SenderFault>;
 
-/// What the people's listener has that the data listener has not.
+/// The settings and handlers that the SSO listener has in addition to the MCP listener's.
 pub struct PeopleDoor {
-    /// Its public address, perhaps with a path, and without a last slash.
+    /// The listener's public URL, possibly with a path, and without a trailing slash.
     pub url: String,
     /// The authorization server.
     pub routes: Routes,
-    /// Verifies proofs of possession.
     pub check_proof: ProofCheck,
     /// Whether an access token without such a proof is rejected.
     pub requires_proof: bool,
@@ -75,7 +74,7 @@ impl PeopleDoor {
                 let server = gate
                     .replica
                     .read(|state| Some(state.server_by_name(name)?.id.0));
-                // No server has the nil UUID, so a stranger cannot tell which names there are.
+                // No server has the nil UUID, so an unauthenticated client cannot probe for names.
                 let path = format!("/mcp/{}", Uuid::from_bytes(server.unwrap_or_default()));
                 let mut parts = uri.clone().into_parts();
                 parts.path_and_query = path.parse().ok();
@@ -122,12 +121,12 @@ impl PeopleDoor {
         }
     }
 
-    /// The request's address without the path of the public address. A reverse proxy may remove
-    /// that path or leave it. None: the request does not have it.
+    /// Strips the public URL's path from the request's URI. A reverse proxy may remove that prefix
+    /// or leave it. `None` if the request does not have it.
     fn without_prefix(&self, uri: &Uri) -> Option<Uri> {
         let prefix = self.url.get(self.url.match_indices('/').nth(2)?.0..)?;
         let whole = uri.path_and_query()?.as_str();
-        // In a well-known address it follows the document's name (RFC 8414, section 3.1).
+        // In a well-known URI, the prefix follows the document's name (RFC 8414, section 3.1).
         let at = match whole.strip_prefix("/.well-known/") {
             Some(rest) => whole.len() - rest.len() + rest.find('/')?,
             None => 0,

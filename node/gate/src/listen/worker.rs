@@ -8,7 +8,8 @@ use std::thread;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// The thread. One that was begun here ends when this is dropped, with all that still runs there.
+/// The thread that serves connections. If [`Lane::start`] started it, dropping this stops the
+/// thread and all its tasks.
 #[derive(Debug)]
 pub struct Lane {
     thread: Handle,
@@ -16,7 +17,7 @@ pub struct Lane {
 }
 
 impl Lane {
-    /// Begins it.
+    /// Starts a dedicated thread.
     pub fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let thread = runtime.handle().clone();
@@ -31,13 +32,13 @@ impl Lane {
         })
     }
 
-    /// On a thread that there is.
+    /// Uses an existing runtime thread.
     #[must_use]
     pub const fn on(thread: Handle) -> Self {
         Self { thread, _end: None }
     }
 
-    /// Where its tasks are spawned.
+    /// The handle for spawning tasks on the thread.
     #[must_use]
     pub const fn thread(&self) -> &Handle {
         &self.thread

@@ -38,36 +38,36 @@ use crate::record::uncaptured::UncapturedPayloads;
 use crate::sender::SenderFault;
 use crate::signing::RequestSigner;
 
-/// Proof that one call may be forwarded once, until a moment. Only [`Ledger::reserve_and_record`]
-/// makes it, from a committed intent.
+/// Proof that one call may be forwarded once, before a deadline. Only
+/// [`Ledger::reserve_and_record`] creates it, from a committed intent.
 #[derive(Debug)]
 pub(crate) struct Admitted {
     call: CallId,
-    /// Past it, the first byte must not be sent.
+    /// The first byte must not be sent after this deadline.
     send_by: Moment,
     committer: Option<Committer>,
-    /// What its client is told of its record.
+    /// The audit log position to report to the client.
     position: Option<Position>,
-    /// Judges what the server sends.
+    /// Inspects the server's messages.
     pub(crate) inspector: Option<Arc<Inspector>>,
     receipt: Option<Arc<ReceiptDraft>>,
 }
 
-/// What became of an intent that was not refused.
+/// The result of an intent that was not rejected.
 #[derive(Debug)]
 pub(crate) enum Reserved {
-    /// It is on a quorum: one proof for each of its calls.
+    /// The intent is committed. Has one proof for each of its calls.
     Admitted(Vec<Admitted>),
-    /// A revision changed; nothing was recorded or charged. Decide again.
+    /// A revision changed, so nothing was recorded or charged. The calls must be evaluated again.
     Stale,
 }
 
 /// Why no call of an intent may be forwarded.
 #[derive(Debug)]
 pub(crate) enum Unadmitted {
-    /// One reason for all.
+    /// One reason for all calls.
     All(Refusal),
-    /// Some are denied: what each of them is told.
+    /// Some calls are denied. Has the reason for each call.
     Each(Vec<Refusal>),
 }
 
@@ -78,7 +78,7 @@ impl From<Refusal> for Unadmitted {
 }
 
 impl From<Unadmitted> for Refusal {
-    /// Of an intent of one call.
+    /// For an intent with a single call.
     fn from(unadmitted: Unadmitted) -> Self {
         match unadmitted {
             Unadmitted::All(refusal) => refusal,
@@ -87,46 +87,45 @@ impl From<Unadmitted> for Refusal {
     }
 }
 
-/// How a forwarded call ended, as far as the gate saw it.
+/// How a forwarded call ended, as observed by the gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ended {
-    /// The word for it in the record of the outcome.
     pub(crate) status: Status,
-    /// The server provably did nothing. If it was sent nothing, the reservation is given back.
+    /// The server provably did nothing. If it was sent nothing, the reservation is refunded.
     pub(crate) never_reached: bool,
-    /// What made it so, in a word.
+    /// A label for the cause of the status.
     pub(crate) cause: Option<Cow<'static, str>>,
-    /// Bytes of the reply's body.
+    /// The size of the response body.
     pub(crate) bytes: u64,
-    /// From the first try to send until the reply's end.
+    /// From the first attempt to send until the end of the response.
     pub(crate) duration_us: u64,
-    /// What the server gave the grant.
+    /// The handles that the server issued to the grant.
     pub(crate) handed: Handed,
-    /// Of the message that answered it. Recording the outcome takes it.
+    /// The commitment and payload of the response. Recording the outcome takes the payload.
     pub(crate) evidence: ReplyEvidence,
-    /// Kept credentials that went along.
+    /// The stored credentials that were sent with the call.
     pub(crate) credentials: SentCredentials,
 }
 
-/// What a server gave with its answer.
+/// The handles that a server issued in its response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Handed {
-    /// To hand back: a task's id, the state of a request that wants input.
+    /// Values that the client presents later: a task ID, or the state of a request for input.
     pub(crate) handles: Vec<Handle>,
-    /// It wants something of the client, which then sends the call again.
+    /// The server requests input, with which the client then sends the call again.
     pub(crate) asks: bool,
     /// Identifies that call if there are no `handles`.
     pub(crate) again: Option<Handle>,
 }
 
-/// A filtered list of tools, as the book tells of it.
+/// A filtered tool list, as the audit log records it.
 #[derive(Debug)]
 pub(crate) struct Listed {
     /// The policy that it was filtered by.
     pub(crate) policy: Option<PolicyDigest>,
-    /// Tools that the server named.
+    /// The number of tools that the server listed.
     pub(crate) offered: u32,
-    /// Tools that the client is shown.
+    /// The number of tools that the client is shown.
     pub(crate) shown: u32,
     /// Whether these are all tools that the server has.
     pub(crate) is_whole: bool,
@@ -136,7 +135,7 @@ pub(crate) struct Listed {
     pub(crate) shown_hash: [u8; 32],
 }
 
-/// See the module.
+/// Records calls, tool lists and rejected requests in the audit log.
 #[derive(Debug)]
 pub(crate) struct Ledger {
     replica: Replica,
@@ -146,7 +145,7 @@ pub(crate) struct Ledger {
     refusals: Refusals,
     pub(crate) outages: Outages,
     pub(crate) uncaptured: UncapturedPayloads,
-    /// The book's origin, where clients are told at which place of it their calls stand.
+    /// The log ID, if clients are told their calls' positions in the audit log.
     told: Option<Arc<str>>,
     committers: Committers,
     /// Signs assertions and receipts, which refer to records.
@@ -154,29 +153,29 @@ pub(crate) struct Ledger {
 }
 
 impl Admitted {
-    /// Its id, by which a late outcome is recorded.
+    /// The call's ID, under which a late outcome is recorded.
     pub(crate) fn call(&self) -> CallId {
         self.call
     }
 
-    /// Until when the first byte may be sent.
+    /// The deadline for sending the first byte.
     pub(crate) fn send_by(&self) -> Moment {
         self.send_by
     }
 
-    /// Commits to its reply; none where the policy wants no commitments.
+    /// Commits to the call's response. `None` if the policy wants no commitments.
     pub(crate) fn committer(&self) -> Option<Committer> {
         self.committer.clone()
     }
 
-    /// Where its record stands, if its client is to know.
+    /// The position of the call's intent, if it is reported to the client.
     pub(crate) fn position(&self) -> Option<Position> {
         self.position.clone()
     }
 }
 
 impl Ledger {
-    /// `told`: the book's origin, where clients are told at which place of it their calls stand.
+    /// `told` is the log ID, if clients are told their calls' positions in the audit log.
     pub(crate) fn new(
         replica: Replica,
         clock: Clock,
@@ -228,7 +227,7 @@ impl Ledger {
         })
     }
 
-    /// Commits the intent: verdicts, reservations and records of all its calls as one entry.
+    /// Commits the intent: the decisions, reservations and records of all its calls, as one entry.
     pub(crate) async fn reserve_and_record(
         &self,
         grant: &Grant,
@@ -251,11 +250,11 @@ impl Ledger {
         let (command, missing) =
             intents::command(known, grant, (calls, &committers, kept), decided);
         let mut commit = self.replica.commit(&command);
-        // It is encoded. Freed now, its memory is still in the cache, and serves the next call.
+        // The command is encoded. Free it now, so that the next call reuses cache-hot memory.
         drop(command);
         let left = admit_by.left(self.clock.moment());
         let Ok(result) = tokio::time::timeout(left, &mut commit).await else {
-            // It may still commit. Then nothing was sent, and the quota goes back.
+            // The intent may still commit. Nothing was sent, so its quota is then refunded.
             let replica = self.replica.clone();
             self.tasks.spawn(async move {
                 if let Ok(CommandResult::Admitted(calls)) = commit.await {
@@ -349,15 +348,16 @@ impl Ledger {
         }
     }
 
-    /// Refuses what a server gave to another grant: servers cannot tell, since they know the gate
-    /// alone. Refused in all cases is the list of all tasks, everybody's.
+    /// Rejects handles that were not issued to this grant. Servers cannot check this, because they
+    /// see the gateway as one client. Always rejects `tasks/list`, which would list every grant's
+    /// tasks.
     pub(crate) async fn check_handed(
         &self,
         grant: &Grant,
         calls: &[&Call],
         decided: &Decided,
     ) -> Result<(), Refusal> {
-        // A denial is recorded as one.
+        // Let a denial be recorded as a denial.
         if !decided.allows_all() {
             return Ok(());
         }
@@ -374,7 +374,7 @@ impl Ledger {
         if all_theirs() {
             return Ok(());
         }
-        // It may have come through another node a moment ago.
+        // Another node may have recorded the handle a moment ago.
         if self.replica.catch_up().await.is_err() {
             return Err(Refusal::NoQuorum);
         }
@@ -385,8 +385,8 @@ impl Ledger {
         }
     }
 
-    /// Commits the record of a filtered list, before the list is shown, and before it that the
-    /// server has other tools, if it has.
+    /// Commits the record of a filtered list, which must precede the response. If the server's
+    /// tools have changed, it records that first.
     pub(crate) async fn record_list(&self, grant: &Grant, listed: &Listed) -> Result<(), Refusal> {
         if listed.is_whole {
             self.record_manifest(grant, listed).await?;
@@ -447,13 +447,13 @@ impl Ledger {
         }
     }
 
-    /// Whether the grant's budget of refusals is spent. A spent one is counted.
+    /// Fails if the grant has used up its budget of rejected requests, and counts that failure.
     pub(crate) fn check_budget(&self, grant: GrantId) -> Result<(), Refusal> {
         self.refusals.check(grant, self.clock.moment())
     }
 
-    /// Counts a refusal against the grant's budget, and in the next aggregated record where no
-    /// record of its own tells of it.
+    /// Counts a rejected request against the grant's budget, and in the next aggregated record if
+    /// it has no record of its own.
     pub(crate) fn note_refusal(&self, grant: &Grant, refusal: &Refusal) {
         self.refusals.note(grant.id, refusal, self.clock.moment());
     }
@@ -471,7 +471,8 @@ impl Ledger {
         }
     }
 
-    /// Commits what was counted since the last time. What is not committed is lost, and logged.
+    /// Commits the counts since the last flush. If that fails, they are lost, and a warning is
+    /// logged.
     pub(crate) async fn flush_refusals(&self) {
         if let Some(refused) = self.refusals.take() {
             let result = self.replica.commit(&Command::Refused(refused)).await;

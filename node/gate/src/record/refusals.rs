@@ -16,12 +16,12 @@ use tollbook_upstream::clock::Moment;
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::limits::Limits;
 
-/// Grants whose budgets are kept; beyond it the fullest are forgotten, which only forgives.
+/// At this many budgets, the fully refilled ones are dropped, which never penalizes a grant.
 const BUDGETS_MAX: usize = 65_536;
-/// (grant, reason) pairs told apart within a second.
+/// The most distinct (grant, reason) pairs that are counted within a second.
 const GRANTS_MAX: usize = 2_048;
 
-/// See the module.
+/// The budgets and counts of rejected requests.
 #[derive(Debug)]
 pub(crate) struct Refusals {
     per_second: u32,
@@ -37,7 +37,7 @@ struct RefusalCounts {
     strangers: BTreeMap<(String, &'static str, Option<GrantId>), u64>,
 }
 
-/// A token bucket in thousandths of a refusal.
+/// A token bucket, in thousandths of a rejected request.
 #[derive(Clone, Copy, Debug)]
 struct Budget {
     milli: u64,
@@ -45,7 +45,6 @@ struct Budget {
 }
 
 impl Refusals {
-    /// With the bounds of `limits`.
     pub(crate) fn new(limits: &Limits) -> Self {
         Self {
             per_second: limits.refusals_per_second,
@@ -55,7 +54,7 @@ impl Refusals {
         }
     }
 
-    /// Refuses where the grant's budget is spent, and counts that.
+    /// Fails if the grant's budget is used up, and counts that failure.
     pub(crate) fn check(&self, grant: GrantId, now: Moment) -> Result<(), Refusal> {
         let mut counted = self.counted.lock();
         let Some(budget) = counted.budgets.get(&grant).copied() else {
@@ -72,8 +71,8 @@ impl Refusals {
         Err(Refusal::OverBudget)
     }
 
-    /// Takes a refusal from the grant's budget; a malformed message is counted too, since no
-    /// record of its own tells of it.
+    /// Charges a rejected request to the grant's budget. A malformed message is also counted,
+    /// because it has no record of its own.
     pub(crate) fn note(&self, grant: GrantId, refusal: &Refusal, now: Moment) {
         let mut counted = self.counted.lock();
         if refusal.is_malformed() {
@@ -107,7 +106,7 @@ impl Refusals {
         let mut counted = self.counted.lock();
         let key = (network(source), reason.reason(), reason.grant());
         let known = counted.strangers.contains_key(&key);
-        // The rest go into one bucket.
+        // Sources beyond the limit share one bucket.
         let key = if known || counted.strangers.len() < self.sources_max {
             key
         } else {
@@ -117,7 +116,7 @@ impl Refusals {
         *sum = sum.saturating_add(1);
     }
 
-    /// What was counted since the last time, if anything.
+    /// Takes the counts since the last call, if there are any.
     pub(crate) fn take(&self) -> Option<Refused> {
         let mut counted = self.counted.lock();
         let grants = std::mem::take(&mut counted.grants);
@@ -172,7 +171,7 @@ fn network(source: IpAddr) -> String {
     }
 }
 
-/// How often counted refusals are committed.
+/// How often the counts of rejected requests are committed.
 pub(crate) const REFUSALS_COMMITTED_EVERY: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

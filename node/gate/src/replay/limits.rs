@@ -9,7 +9,7 @@ use tollbook_state::windows::{Span, span};
 
 use super::RecordedCall;
 
-/// The window's end comes first, so that counters which are over are easy to drop.
+/// The window's end comes first, so that expired counters are easy to drop.
 type CounterName<'p> = (Micros, Window, Scope, &'p str, String);
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,7 +21,7 @@ struct UsedRange {
 /// Whether a call's charges fit.
 pub(super) enum Room {
     Enough,
-    /// Not in this limit.
+    /// The charges exceed the limit with this index.
     None(u32),
     Unknown,
 }
@@ -30,7 +30,7 @@ pub(super) enum Room {
 pub(super) struct Recount<'p> {
     limits: &'p [LimitRow],
     counters: BTreeMap<CounterName<'p>, UsedRange>,
-    /// What calls without an outcome have charged.
+    /// The charges of the calls that have no outcome yet.
     open: HashMap<String, Vec<(CounterName<'p>, UsedRange)>>,
 }
 
@@ -79,7 +79,7 @@ impl<'p> Recount<'p> {
             .fold(since, Micros::min)
     }
 
-    /// A call that goes on with another one was paid for by that.
+    /// A call that continues another one is not charged again.
     fn limit_of(&self, call: &RecordedCall, charge: &Charge) -> Option<&'p LimitRow> {
         self.limits
             .get(charge.limit as usize)
@@ -140,7 +140,7 @@ impl<'p> Recount<'p> {
         let used = self.counters.entry(name.clone()).or_default();
         used.least = used.least.saturating_add(amount.least);
         used.most = used.most.saturating_add(amount.most);
-        // What was denied at the time has no outcome.
+        // A call that was denied at the time has no outcome.
         if call.rule.is_none() {
             self.open
                 .entry(call.call.clone())
@@ -174,7 +174,7 @@ impl<'p> Recount<'p> {
         let Some(status) = record.status.as_deref() else {
             return;
         };
-        // A server that was down may have been reached or not; only the record's own refunds say.
+        // A server that was down may or may not have been reached. Only recorded refunds tell.
         let is_refunded = status == "not_sent" || !record.refunds.is_empty();
         for (name, amount) in self.open.remove(&record.call).into_iter().flatten() {
             let Some(used) = self.counters.get_mut(&name) else {

@@ -25,7 +25,7 @@ use crate::outage_check;
 use crate::record::ledger::{Admitted, Unadmitted};
 use crate::trace::OpenTrace;
 
-/// Carries the messages out; the answer's end.
+/// Runs the messages of a batch, and returns the end of the response.
 pub(super) async fn respond(
     gate: &Arc<Gate>,
     grant: &Grant,
@@ -72,8 +72,7 @@ fn is_judged(call: &Call) -> bool {
     call.kind() == CallKind::Judged
 }
 
-/// Whether the messages can stand in one batch: none begins a session or a stream, and no two
-/// answers could be taken for each other.
+/// Whether the messages may form a batch: none begins a session or a stream, and all IDs differ.
 fn is_sound(calls: &[Call]) -> bool {
     let mut ids = BTreeSet::new();
     calls.iter().all(|call| {
@@ -82,7 +81,7 @@ fn is_sound(calls: &[Call]) -> bool {
     })
 }
 
-/// What each request is told where some are denied: nothing ran.
+/// The response to a batch in which some calls are denied, so that none ran.
 fn denied(gate: &Gate, grant: &Grant, calls: &[Call], refusals: Vec<Refusal>) -> Reply {
     let mut refusals = refusals.into_iter();
     let mut told = Vec::new();
@@ -103,7 +102,7 @@ fn denied(gate: &Gate, grant: &Grant, calls: &[Call], refusals: Vec<Refusal>) ->
     Reply::json(StatusCode::OK, body)
 }
 
-/// Carries one message out, and passes on what it comes to.
+/// Runs one message, and relays its response to the batch's stream.
 async fn one(
     gate: &Arc<Gate>,
     grant: &Grant,
@@ -131,7 +130,7 @@ async fn one(
         let kind = response.headers().get(CONTENT_TYPE);
         let events = kind.is_some_and(is_event_stream);
         let mut body = response.into_body();
-        // Each piece is one event or more, whole.
+        // Each frame has one or more complete events.
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else {
                 continue;
@@ -147,7 +146,7 @@ async fn one(
     tokio::join!(carried_out, passed_on);
 }
 
-/// A client that takes nothing misses it; how its calls ended is on record.
+/// Sends an event. A stalled client misses it, but the call's outcome is recorded.
 async fn pass(gate: &Gate, answer: &Answer, event: Bytes) {
     if answer.begun() {
         drop(tokio::time::timeout(gate.deadlines().body, answer.chunk(event)).await);

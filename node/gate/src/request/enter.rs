@@ -19,12 +19,12 @@ use crate::read::Received;
 use crate::record::ledger::{Admitted, Unadmitted};
 use crate::trace::OpenTrace;
 
-/// A gate whose calls take these steps.
+/// Creates a gateway that uses this pipeline.
 pub fn gate(parts: GateParts) -> Arc<Gate> {
     Arc::new(Gate::new(parts, admit_boxed))
 }
 
-/// For what is judged while another call is answered.
+/// Admission for messages that are evaluated while another call is in flight.
 fn admit_boxed<'a>(
     gate: &'a Arc<Gate>,
     grant: &'a Grant,
@@ -73,7 +73,7 @@ pub(super) async fn rewrite(
     }
 }
 
-/// For the requests that the endpoint for all servers makes on a client's behalf.
+/// The pipeline for requests that the aggregate endpoint makes on a client's behalf.
 fn respond_boxed<'a>(
     gate: &'a Arc<Gate>,
     grant: &'a Grant,
@@ -83,13 +83,13 @@ fn respond_boxed<'a>(
     Box::pin(respond(gate, grant, call, answer))
 }
 
-/// Answers somebody who has no grant.
+/// Rejects an unauthenticated request.
 pub(super) async fn turn_away(gate: &Gate, inbound: &Inbound, refusal: &Refusal, answer: Answer) {
     gate.note_stranger(inbound.from().or(inbound.source), refusal);
     answer.finish(refusal.reply(&Asker::UNREAD)).await;
 }
 
-/// Carries a call out; what its client gets, or the end of it where an answer has begun.
+/// Runs a call, and returns its response, or the end of it if a stream has begun.
 pub(super) async fn respond(
     gate: &Arc<Gate>,
     grant: &Grant,
@@ -106,7 +106,7 @@ pub(super) async fn respond(
         .clone()
         .filter(|draft| is_judged && draft.take());
     let trace = OpenTrace::begin(gate, grant, &call);
-    // On the heap: with all that a call may come to, it is large.
+    // Boxed, because the future of the whole pipeline is large.
     let reply = Box::pin(carry_out(gate, grant, call, answer)).await;
     conclude(gate, grant, (&asker, trace), reply, answer)
 }

@@ -47,7 +47,7 @@ impl ClientCertificate {
         now.0 / 1_000_000 > self.not_after
     }
 
-    /// Whether it has this identity, which [`canonical_identity`] wrote.
+    /// Whether the certificate has this identity, in the form from [`canonical_identity`].
     pub(super) fn is(&self, identity: &str) -> bool {
         self.spiffe_id.as_deref() == Some(identity) || self.subject == identity
     }

@@ -1,6 +1,6 @@
 //! Why a sender is rejected. Unlike a bad token, the client is told the reason.
 
-/// See the module.
+/// The reason why a request's sender is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SenderFault {
     /// The client certificate is outside its validity period.
@@ -17,15 +17,15 @@ pub enum SenderFault {
     Network,
     /// The proof of possession is too old, or from the future.
     ProofExpired,
-    /// It is malformed, or its signature is wrong.
+    /// The proof is malformed, or its signature is wrong.
     ProofInvalid,
-    /// It was signed by another key than the token is bound to.
+    /// The proof was not signed by the key that the token is bound to.
     ProofKey,
-    /// The token or the listener requires one.
+    /// The token or the listener requires a proof.
     ProofMissing,
-    /// It was used before.
+    /// The proof was used before.
     ProofReplayed,
-    /// It is for another method, URL or token.
+    /// The proof is for another method, URL or token.
     ProofTarget,
 }
 

@@ -1,5 +1,5 @@
-//! The catalog: each server's last lists, from which the endpoint for all servers answers. It only
-//! stores them and says when to ask again. `aggregate` does the asking.
+//! The catalog caches each server's last lists for the aggregate endpoint. It only stores them and
+//! decides when to refresh them. `aggregate` does the fetching.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
@@ -17,31 +17,31 @@ use tollbook_state::State;
 use tollbook_state::command::{GrantId, ServerId};
 use tollbook_upstream::clock::Moment;
 
-/// How long a list is served without asking again.
+/// How long a list is served from the cache without a refresh.
 pub(crate) const LIST_FRESH_FOR: Duration = Duration::from_secs(30);
 /// How long clients wait for a server's first list, and for a newer one.
 pub(crate) const FIRST_LIST_WAIT: Duration = Duration::from_secs(10);
 pub(crate) const NEWER_LIST_WAIT: Duration = Duration::from_secs(2);
-/// The least and the longest pause between two attempts.
+/// The shortest and the longest pause between two attempts.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 const UNUSED_FOR: Duration = Duration::from_hours(1);
-/// Beyond it, the lists that were used least recently are dropped.
+/// Above this size, the least recently used lists are dropped.
 const CATALOG_BYTES_MAX: usize = 256 << 20;
 const ENTRIES_MAX: usize = 65_536;
 const ENTRIES_OF_GRANT_MAX: usize = 1024;
 /// Running attempts of one grant at one server. Each value of a passed header has its own list, so
 /// without this a client could occupy all connections to the server.
 const ATTEMPTS_OF_GRANT_MAX: usize = 32;
-/// Series of `tollbook_lists_left_out_total`.
+/// The most series of `tollbook_lists_left_out_total`.
 const COUNTED_MAX: usize = 1024;
 
-/// Whose list it is.
+/// Identifies a cached list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CatalogKey {
     pub(crate) server: ServerId,
     pub(crate) revision: u64,
-    /// Where lists may differ by caller: the grant, and a hash of the headers that are passed on.
+    /// If lists may differ by caller: the grant, and a hash of the headers that are passed on.
     pub(crate) caller: Option<(GrantId, [u8; 32])>,
 }
 
@@ -56,7 +56,7 @@ impl CatalogKey {
     }
 }
 
-/// A definition, with its words for search.
+/// A tool definition, with its search terms.
 #[derive(Debug)]
 pub(crate) struct ToolText {
     pub(crate) json: String,
@@ -112,7 +112,7 @@ impl ListFailure {
     }
 }
 
-/// What is known of one server.
+/// The cached state of one server's list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KnownList {
     /// The last list, and when it came.
@@ -150,10 +150,10 @@ fn make_room(entries: &mut BTreeMap<CatalogKey, CatalogEntry>, key: CatalogKey) 
     }
 }
 
-/// What a request does about one list.
+/// The action that a request must take for one list.
 #[derive(Debug, Default)]
 pub(crate) struct ListPlan {
-    /// It must fetch the list, and then call [`Catalog::finish`].
+    /// If true, the caller must fetch the list, and then call [`Catalog::finish`].
     pub(crate) fetches: bool,
     pub(crate) wait: Option<(CancellationToken, Moment)>,
 }
@@ -169,7 +169,7 @@ pub(crate) struct ListedNames {
 
 type NamesByList = HashMap<(GrantId, &'static str), ListedNames>;
 
-/// See the module.
+/// The cache of servers' lists.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     entries: Mutex<BTreeMap<CatalogKey, CatalogEntry>>,
@@ -272,7 +272,7 @@ impl Catalog {
             .unwrap_or_default()
     }
 
-    /// The same for a grant, whatever headers its clients have passed on.
+    /// Like `known`, for a grant, whatever headers its clients have passed on.
     pub(crate) fn known_to(&self, server: ServerId, revision: u64, grant: GrantId) -> KnownList {
         let (caller, entries) = (None, self.entries.lock());
         let key = CatalogKey {
@@ -305,7 +305,7 @@ impl Catalog {
         self.names.lock().0.get(&(grant, method)).cloned()
     }
 
-    /// Without `names`, the attempt has failed, and the last ones stay.
+    /// Stores a list's names. `None` means that the attempt failed, and keeps the previous names.
     pub(crate) fn put_names(
         &self,
         key: (GrantId, &'static str),
@@ -351,7 +351,7 @@ impl Catalog {
         }
     }
 
-    /// Drops what nobody uses. A server may have been upgraded, so its era is found again.
+    /// Drops unused entries. Eras expire too, because a server may have been upgraded.
     pub(crate) fn sweep(&self, now: Moment) {
         let is_recent = |at: Moment| now < at.after(UNUSED_FOR);
         self.entries

@@ -1,5 +1,5 @@
-//! Sessions over all servers of a grant. One lives on the node where it began, and has a session
-//! with each server that its client has called.
+//! Sessions of the aggregate endpoint. Each stays on the node where it began, and has one upstream
+//! session for each server that its client has called.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,25 +17,25 @@ use tollbook_upstream::clock::Moment;
 use crate::grants::GrantPart;
 use crate::sessions::session::Session;
 
-/// Sessions on one node, and of one grant there. The one that was idle longest makes room.
+/// The most sessions on one node, in total and per grant. The longest idle session is evicted.
 const SESSIONS_MAX: usize = 16_384;
 const SESSIONS_OF_GRANT_MAX: usize = 256;
 const CLIENT_IDLE_MAX: Duration = Duration::from_hours(24);
 const SERVER_IDLE_MAX: Duration = Duration::from_mins(30);
 
-/// A client's session. The clients of 2026-07-28 have none, so those of one grant share one that
-/// the gateway holds with older servers.
+/// A client's session. Clients of 2026-07-28 have none, so the gateway holds a shared one for each
+/// grant, which it uses with older servers.
 #[derive(Debug)]
 pub(crate) struct ClientSession {
     pub(crate) grant: GrantId,
-    /// What its encrypted ID contains.
+    /// The contents of the encrypted session ID.
     pub(crate) own: Session,
     /// The `params` of its `initialize`, which each server gets too.
     pub(crate) greeting: String,
     pub(crate) state: Mutex<ClientState>,
 }
 
-/// What changes during a session.
+/// The mutable state of a session.
 #[derive(Debug)]
 pub(crate) struct ClientState {
     used: Moment,
@@ -50,7 +50,7 @@ pub(crate) struct ClientState {
     pub(crate) qualified: BTreeSet<String>,
 }
 
-/// Where the events of several servers go.
+/// The stream into which the events of several servers are merged.
 #[derive(Clone, Debug)]
 pub(crate) struct MergedStream {
     pub(crate) events: mpsc::Sender<Bytes>,
@@ -68,7 +68,7 @@ pub(crate) struct ServerSession {
     pub(crate) stream: Mutex<ServerStream>,
 }
 
-/// What a server has answered to `initialize`.
+/// The result of a server's `initialize`.
 #[derive(Debug)]
 pub(crate) struct OpenedSession {
     /// None for a server without sessions.
@@ -137,7 +137,7 @@ impl ClientSession {
     }
 }
 
-/// All of them on this node, by grant and ID.
+/// All aggregate sessions on this node, by grant and ID.
 #[derive(Debug, Default)]
 pub(crate) struct MergedSessions(Mutex<SessionTable>);
 
@@ -209,7 +209,8 @@ impl MergedSessions {
         std::mem::take(&mut self.0.lock().ending)
     }
 
-    /// Ends idle sessions. One with a call in flight or an open stream is shared, and stays.
+    /// Ends idle sessions. A server session with an in-flight call or an open stream has other
+    /// references, and stays.
     pub(crate) fn sweep(&self, now: Moment) {
         let mut table = self.0.lock();
         let all: Vec<_> = table

@@ -9,11 +9,11 @@ use tollbook_state::command::GrantId;
 
 use crate::sessions::session::Session;
 
-/// Questions of servers that wait for clients at once. Of these and of all others that are kept the
-/// oldest is forgotten first, and then passes no more.
+/// The most server requests that can wait for a client's response. Here and in the other tables,
+/// the oldest entry is evicted first, and its response is then no longer forwarded.
 pub(crate) const QUESTIONS_MAX: usize = 4_096;
 
-/// See the module. `T` is what is known of the question.
+/// A bounded table of pending requests, each with a value of type `T`.
 #[derive(Debug)]
 pub(crate) struct RecentRequests<T> {
     open: Mutex<OpenQuestions<T>>,
@@ -27,19 +27,19 @@ struct OpenQuestions<T> {
     known: BTreeMap<RequestKey, (u64, T)>,
 }
 
-/// What an answer is known by. Servers choose session ids, and bad ones choose the same for all:
-/// the grant is part of it.
+/// The key that matches a response to its request. It includes the grant, because servers choose
+/// session IDs, and a faulty server may give all clients the same one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestKey {
     pub(crate) grant: GrantId,
     /// [`Session::hash`].
     pub(crate) session: [u8; 16],
-    /// An id by its meaning, or an event's.
+    /// A normalized JSON-RPC ID, or an event ID.
     pub(crate) id: Vec<u8>,
 }
 
 impl RequestKey {
-    /// Of something on a grant's session.
+    /// The key for an ID in a grant's session.
     pub(crate) fn new(grant: GrantId, session: &Session, id: impl Into<Vec<u8>>) -> Self {
         Self {
             grant,
@@ -50,7 +50,7 @@ impl RequestKey {
 }
 
 impl<T> RecentRequests<T> {
-    /// Keeps so many.
+    /// Creates a table that holds at most `max` entries.
     pub(crate) fn up_to(max: usize) -> Self {
         let open = OpenQuestions {
             next: 0,
@@ -63,7 +63,7 @@ impl<T> RecentRequests<T> {
         }
     }
 
-    /// Remembers a question.
+    /// Inserts a request, and evicts the oldest if the table is full.
     pub(crate) fn put(&self, key: RequestKey, known: T) {
         let mut open = self.open.lock();
         let age = open.next;
@@ -79,7 +79,7 @@ impl<T> RecentRequests<T> {
         }
     }
 
-    /// What is known of the question; it waits no longer.
+    /// Removes a request and returns its value.
     pub(crate) fn take(&self, key: &RequestKey) -> Option<T> {
         let mut open = self.open.lock();
         let (age, known) = open.known.remove(key)?;
@@ -89,7 +89,7 @@ impl<T> RecentRequests<T> {
 }
 
 impl<T: Clone> RecentRequests<T> {
-    /// What is known of the question, which goes on waiting.
+    /// Returns a request's value without removing it.
     pub(crate) fn find(&self, key: &RequestKey) -> Option<T> {
         let open = self.open.lock();
         open.known.get(key).map(|(_, known)| known.clone())

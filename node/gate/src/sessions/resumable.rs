@@ -23,18 +23,18 @@ use crate::inspect::Inspector;
 use crate::sessions::pending::{RecentRequests, RequestKey};
 use crate::sessions::session::Session;
 
-/// Calls that are kept, and events by which clients ask for the rest of them.
+/// The most resumable calls, and the most event IDs from which they can be resumed.
 const CALLS_MAX: usize = 16_384;
 const EVENTS_MAX: usize = 65_536;
 
-/// See the module.
+/// The resumable calls on this node, by request ID and by event ID.
 #[derive(Debug)]
 pub(crate) struct Owed {
     calls: RecentRequests<Arc<Debt>>,
     events: RecentRequests<Arc<Debt>>,
 }
 
-/// One call's answer, as long as its client may ask for it.
+/// The state of one resumable call, for as long as its client may ask for the response.
 #[derive(Debug)]
 pub(crate) struct Debt {
     pub(crate) call: CallId,
@@ -42,36 +42,36 @@ pub(crate) struct Debt {
     pub(crate) committer: Option<Committer>,
     pub(crate) position: Option<Position>,
     pub(crate) inspector: Option<Arc<Inspector>>,
-    /// SHA-256 of the answer as the server wrote it.
+    /// SHA-256 of the response as the server wrote it.
     answer: OnceLock<[u8; 32]>,
     standing: watch::Sender<RecordedEnd>,
-    /// Ends who follows the call's stream now. A client has one at a time, and many servers refuse
-    /// a second one.
+    /// Cancels the exchange that currently reads the call's stream. A client has one stream at a
+    /// time, and many servers reject a second one.
     follower: Mutex<CancellationToken>,
 }
 
-/// What the book says of a call's end.
+/// The state of a call's outcome in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RecordedEnd {
-    /// Nothing yet: the answer is awaited, or being recorded.
+    /// No outcome yet. The response is awaited, or is being recorded.
     Open,
-    /// The stream ended without the answer.
+    /// The stream ended without the response.
     Detached,
-    /// The answer came.
+    /// The response arrived and is recorded.
     Answered,
-    /// Nobody can say: no answer passes any more.
+    /// The call cannot be resumed, so no response is forwarded any more.
     Lost,
 }
 
-/// What may be done with an answer that comes on another stream than its call's.
+/// How to handle a response that arrives on a stream other than its call's.
 pub(crate) enum LateAnswerUse {
-    /// It is the one on record: it passes again.
+    /// It equals the recorded response, so it is forwarded again.
     Again,
-    /// It is the first, to be recorded before it passes.
+    /// It is the first response, which must be recorded before it is forwarded.
     First,
 }
 
-/// A debt whose stream an exchange follows.
+/// A resumable call whose stream an exchange is reading.
 #[derive(Debug)]
 pub(crate) struct FollowedDebt {
     pub(crate) debt: Arc<Debt>,
@@ -88,12 +88,12 @@ impl Default for Owed {
 }
 
 impl Owed {
-    /// The call on whose stream the client has seen this event last.
+    /// The call whose stream had this event.
     pub(crate) fn after(&self, event: &RequestKey) -> Option<Arc<Debt>> {
         self.events.find(event)
     }
 
-    /// Notes an event that the client gets: it may ask for what came after.
+    /// Remembers the ID of a delivered event, from which the client may resume.
     pub(crate) fn note(
         &self,
         grant: GrantId,
@@ -110,7 +110,7 @@ impl Owed {
         self.events.put(event, Arc::clone(debt));
     }
 
-    /// The call that an answer on some other stream is for.
+    /// The call that a response on another stream belongs to.
     pub(crate) fn of(&self, grant: GrantId, session: &Session, id: &Id) -> Option<Arc<Debt>> {
         self.calls
             .find(&RequestKey::new(grant, session, id.meaning()))
@@ -118,7 +118,7 @@ impl Owed {
 }
 
 impl FollowedDebt {
-    /// Returns once the client has asked for the rest on another stream.
+    /// Returns once the client has resumed the call on another stream.
     pub(crate) async fn moved(&self) {
         self.moved.cancelled().await;
     }
@@ -144,8 +144,8 @@ impl Debt {
         }
     }
 
-    /// Notes the status that the call's end is on record with; none: it could not be recorded.
-    /// Before this no answer of the call passes on another stream.
+    /// Sets the status of the call's recorded outcome, or `None` if recording failed. Until then,
+    /// no response to the call is forwarded on another stream.
     pub(crate) fn settle(&self, recorded: Option<Status>) {
         let is_awaited = matches!(recorded, Some(Status::Detached | Status::Unknown));
         self.standing.send_replace(match self.answer.get() {
@@ -155,12 +155,12 @@ impl Debt {
         });
     }
 
-    /// Notes the answer that came on the call's own stream.
+    /// Remembers the response that arrived on the call's own stream.
     pub(crate) fn answered(&self, answer: &[u8]) {
         self.answer.get_or_init(|| Sha256::digest(answer).into());
     }
 
-    /// What may be done with this answer. Of a first one [`Debt::settle`] must say what became.
+    /// Decides how to handle a response. After `First`, the caller must call [`Debt::settle`].
     pub(crate) fn due(&self, answer: &[u8]) -> Option<LateAnswerUse> {
         let digest: [u8; 32] = Sha256::digest(answer).into();
         let mut is_first = false;
@@ -179,7 +179,7 @@ impl Debt {
         (is_recorded && self.answer.get() == Some(&digest)).then_some(LateAnswerUse::Again)
     }
 
-    /// Follows the call's stream from here on, once who did so has ended and that is on record.
+    /// Takes over the call's stream, and waits until the previous reader's outcome is recorded.
     pub(crate) async fn take_over(self: Arc<Self>, within: Duration) -> FollowedDebt {
         let follows = Arc::clone(&self).follow();
         let mut standing = self.standing.subscribe();
@@ -188,7 +188,7 @@ impl Debt {
         follows
     }
 
-    /// Follows the call's stream, in the place of whoever did so.
+    /// Becomes the reader of the call's stream, and cancels the previous one.
     pub(crate) fn follow(self: Arc<Self>) -> FollowedDebt {
         let moved = CancellationToken::new();
         let mut follower = self.follower.lock();
@@ -198,7 +198,7 @@ impl Debt {
     }
 }
 
-/// The event that a client says it has seen last.
+/// The key for a client's `Last-Event-ID`.
 pub(crate) fn last_event(
     grant: GrantId,
     session: &Session,

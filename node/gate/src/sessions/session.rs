@@ -17,11 +17,11 @@ use tollbook_state::command::{GrantId, ServerId};
 
 const CONTEXT: &[u8] = b"tollbook session v1";
 const NONCE_BYTES: usize = 24;
-/// Longest upstream session id that is sealed. Most have 32 to 64 bytes, but it may be a JWT. Once
-/// sealed it is a third longer, and must fit into what proxies take of headers.
+/// The longest upstream session ID that is accepted. Most have 32 to 64 bytes, but one may be a
+/// JWT. The encrypted form is a third longer, and must fit within the header limits of proxies.
 pub(crate) const ID_BYTES_MAX: usize = 8 << 10;
 
-/// The cluster's key for session ids.
+/// The cluster's key for encrypting session IDs.
 pub struct SessionKey(XChaCha20Poly1305, [u8; 32]);
 
 impl std::fmt::Debug for SessionKey {
@@ -30,19 +30,19 @@ impl std::fmt::Debug for SessionKey {
     }
 }
 
-/// A session with an upstream, as the gate knows it.
+/// A session with an upstream server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Session {
-    /// The upstream's own id.
+    /// The upstream server's own session ID.
     pub(crate) upstream_id: String,
     /// The protocol version that client and upstream agreed on.
     pub(crate) protocol: String,
-    /// The node that it lives on; none: any node can go on with it.
+    /// The node that owns the session. `None` if any node can serve it.
     pub(crate) owner: Option<u32>,
 }
 
 impl Session {
-    /// What the log keeps of the id: enough to join records, nothing to take a session over with.
+    /// The hash that the audit log records. It correlates records, but cannot hijack the session.
     pub(crate) fn hash(&self) -> [u8; 16] {
         let digest = Sha256::new()
             .chain_update(b"tollbook session id v1\0")
@@ -66,7 +66,8 @@ impl SessionKey {
         self.1
     }
 
-    /// Seals `session` for one grant and server. `None`: an id or version too long to be real.
+    /// Encrypts `session` for one grant and server. `None` if the ID or version is implausibly
+    /// long.
     pub(crate) fn seal(
         &self,
         session: &Session,
@@ -96,7 +97,7 @@ impl SessionKey {
         Some(Base64UrlUnpadded::encode_string(&bytes))
     }
 
-    /// Opens what a client sent. `None`: forged, or sealed for another grant or server.
+    /// Decrypts a client's session ID. `None` if it is forged, or is for another grant or server.
     pub(crate) fn open(&self, text: &str, grant: GrantId, server: ServerId) -> Option<Session> {
         let bytes = Base64UrlUnpadded::decode_vec(text).ok()?;
         let (nonce, sealed) = bytes.split_at_checked(NONCE_BYTES)?;

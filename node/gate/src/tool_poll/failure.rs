@@ -6,7 +6,7 @@ use tollbook_mcp::Era;
 
 use crate::answer::refusal::{Asker, Refusal};
 
-/// Characters of a server's own error message that are repeated.
+/// The most characters of a server's own error message that are quoted.
 const MESSAGE_CHARS_MAX: usize = 300;
 
 /// The code and message of a JSON-RPC error.

@@ -19,11 +19,11 @@ use crate::answer::upstream_error;
 use crate::forward::classify::JudgedReply;
 use crate::forward::send::{authorize, send};
 
-/// What an outcome calls the token of the server's connection.
+/// The name under which an outcome records the server's OAuth token.
 const CONNECTION: &str = "oauth:server";
 
 impl Exchange<'_> {
-    /// Sends the request once. `bearer`: the token that was put into it.
+    /// Sends the request once. `bearer` is the OAuth token that the request carries.
     pub(super) async fn attempt(
         &self,
         route: &Route,
@@ -41,13 +41,14 @@ impl Exchange<'_> {
             &mut carried,
         );
         let sent = sent.await.map_err(|reason| self.not_sent(&reason))?;
-        // Only now: what was not sent had nothing with it.
+        // Set only after sending, because an unsent request disclosed no credentials.
         *self.sent.credentials.lock() = carried;
         let response = sent.response(self.deadline).await;
         response.map_err(|broken| self.fault(self.trouble_of(&broken)))
     }
 
-    /// Sends it with the token of the server's connection, and after a 401 with the next one.
+    /// Sends the request with the server's OAuth token, and retries once with a newer one after a
+    /// 401.
     pub(super) async fn attempt_connected(
         &self,
         route: &Route,
@@ -83,14 +84,14 @@ impl Exchange<'_> {
             Ok(Err(why)) => Refusal::NoToken(why),
             Err(_late) => Refusal::PastAdmit,
         };
-        // The server has seen the call once, so the book must not say that it was never sent.
+        // The server has seen the call once, so the audit log must not say that it was never sent.
         Err(JudgedReply {
             cause: Some(upstream_error::http(401)),
             ..JudgedReply::new(Status::RpcError, Err(refusal))
         })
     }
 
-    /// More rights are a person's decision, so the log says which ones the server wants.
+    /// Logs the scopes that the server asks for. Only a user can decide to grant more.
     fn note_scope(&self, response: &Response<ReplyBody>) {
         let said = |name| challenge_parameter(response.headers().get_all(WWW_AUTHENTICATE), name);
         if said("error").as_deref() == Some("insufficient_scope") {

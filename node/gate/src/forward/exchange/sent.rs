@@ -1,4 +1,4 @@
-//! What the outcome's record needs to know of a request after it was sent.
+//! The data about a sent request that is needed to record its outcome.
 
 use std::sync::OnceLock;
 
@@ -12,19 +12,20 @@ use tollbook_upstream::secret::SentCredentials;
 use crate::call::{Call, CallKind, again};
 use crate::readers::Readers;
 
-/// A larger body is not held in memory while the server works.
+/// A larger body is hashed at once, so that it is not held in memory while the server works.
 const KEPT_BYTES_MAX: usize = 256 << 10;
 
-/// An exchange sends one request.
+/// The data that an exchange retains about its one request.
 pub(in crate::forward) struct SentParts {
-    /// The stored credentials that were sent with it.
+    /// The stored credentials that were sent with the request.
     pub(in crate::forward) credentials: Mutex<SentCredentials>,
     identity: OnceLock<CallIdentity>,
     /// The call and the index of its intent record, if it has one.
     pub(super) record: Option<(CallId, u64)>,
 }
 
-/// Identifies the call if its server asks for input. That is rare, and hashing is not cheap.
+/// Identifies the call if its server asks for input. That is rare and hashing is not cheap, so
+/// small bodies are hashed only on demand.
 enum CallIdentity {
     Body(Bytes),
     Hashed(Handle),

@@ -15,8 +15,8 @@ use crate::inspect::Inspector;
 use crate::record::uncaptured::why_missing;
 
 impl Ledger {
-    /// Commits the outcome. On an error the result must be withheld: the call may have run, and
-    /// no quorum says so. Whether it is recorded later or closed as `unknown`, the book shows it.
+    /// Commits the outcome. On an error the result must be withheld: the call may have run, and no
+    /// quorum has recorded that. The audit log later shows either this outcome or `unknown`.
     pub(crate) async fn record_outcome(
         &self,
         grant: &Grant,
@@ -36,7 +36,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// The same for a call that was recorded as `detached`, whose answer came on another stream.
+    /// Commits the outcome of a `detached` call whose response arrived on another stream.
     pub(crate) async fn record_late(
         &self,
         grant: &Grant,
@@ -109,7 +109,7 @@ impl Ledger {
         self.put(&seen.into()).await
     }
 
-    /// Remembers what judges a task, before its grant can ask for it.
+    /// Stores the tool and policy that started a task, before its grant can query the task.
     async fn remember_task(
         &self,
         grant: &Grant,
@@ -139,7 +139,7 @@ impl Ledger {
         self.put(&ToolCommand::TaskPut(origin, text).into()).await
     }
 
-    /// Remembers what a server gave to the grant, before the grant has it.
+    /// Stores the handles that a server issued to the grant, before the client receives them.
     async fn remember_handed(&self, grant: &Grant, handed: &[Handle]) -> Result<(), Refusal> {
         let new: Vec<Handle> = self.replica.read(|state| {
             let is_new = |handle: &&Handle| !state.was_handed(&grant.id, handle);
@@ -166,7 +166,7 @@ impl Ledger {
     }
 }
 
-/// Takes the reply's payload out of `ended`, so that it is not copied.
+/// Takes the response's payload out of `ended`, so that it is not copied.
 fn fields(
     ended: &mut Ended,
     asks: Option<Handle>,
@@ -186,7 +186,7 @@ fn fields(
     fields.into_iter().flatten().collect()
 }
 
-/// Nothing was sent: the reservation goes back.
+/// Records that a call was not sent, which refunds its reservation.
 pub(super) async fn give_back(replica: &Replica, call: CallId, inspector: Option<&Inspector>) {
     let outcome = Outcome {
         call,
@@ -201,7 +201,7 @@ pub(super) async fn give_back(replica: &Replica, call: CallId, inspector: Option
     let command = Command::outcome(version, outcome, inspected.into_iter().collect());
     let result = replica.commit(&command).await;
     if let Err(error) = result {
-        // It stays open and is closed as `unknown` after its deadline; the quota is kept.
+        // The intent stays open, and is later closed as `unknown` without a refund.
         tracing::warn!(%error, "the outcome of an unsent call was not recorded");
     }
 }
