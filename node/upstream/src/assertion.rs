@@ -7,15 +7,15 @@ use uuid::Uuid;
 use crate::Outgoing;
 use crate::jws::{JwsKey, sha256_hex};
 
-/// The request header that carries it.
+/// The request header that carries the assertion.
 pub const ASSERTION: HeaderName = HeaderName::from_static("tollbook-assertion");
-/// How long it is valid. A server remembers each one for this long, to detect a replay.
+/// How long an assertion is valid. A server remembers each for this long, to detect a replay.
 const LIFETIME_SECONDS: u64 = 60;
 
 /// What the gateway asserts about one request.
 #[derive(Debug, Serialize)]
 pub struct Assertion<'a> {
-    /// The audit log's origin.
+    /// The log ID.
     pub iss: &'a str,
     /// The server's URL, without its query.
     pub aud: &'a str,
@@ -48,7 +48,7 @@ struct AssertionClaims<'a> {
 }
 
 impl Assertion<'_> {
-    /// Signs it for exactly this request, and adds the header. None if nothing could be signed.
+    /// Signs the assertion for exactly this request, and adds the header. `None` if signing failed.
     pub fn add_to(&self, outgoing: &mut Outgoing, key: &JwsKey) -> Option<()> {
         let token = key.sign(&AssertionClaims {
             about: self,

@@ -8,15 +8,15 @@ use rustix::time::{ClockId, clock_gettime};
 
 use tollbook_state::command::Micros;
 
-/// Wall time and elapsed time.
+/// The source of wall-clock and monotonic time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {
     ahead_us: u64,
     moved_us: Option<&'static AtomicU64>,
 }
 
-/// A moment on a clock that counts suspension: a deadline must not be stretched by a laptop that
-/// slept (`CLOCK_BOOTTIME`).
+/// An instant on a monotonic clock that includes suspension (`CLOCK_BOOTTIME`), so that a sleeping
+/// laptop does not extend deadlines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(Duration);
 
@@ -38,8 +38,7 @@ impl Clock {
         }
     }
 
-    /// The same clock, whose wall time is further ahead by what `moved_us` holds: a jump of the
-    /// machine's clock, for tests.
+    /// For tests: simulates clock jumps by adding the current value of `moved_us` to the wall time.
     #[must_use]
     pub fn moved_by(self, moved_us: &'static AtomicU64) -> Self {
         Self {
@@ -48,7 +47,7 @@ impl Clock {
         }
     }
 
-    /// Microseconds since the Unix epoch, as this machine believes. May jump.
+    /// The system's wall time in microseconds since the Unix epoch. May jump.
     #[expect(
         clippy::disallowed_methods,
         reason = "this is the node's clock; and asked through libc, which `faketime` can set"
@@ -58,7 +57,7 @@ impl Clock {
             .moved_us
             .map_or(0, |moved| moved.load(Ordering::Relaxed));
         let ahead_us = self.ahead_us.saturating_add(moved_us);
-        // A clock set before 1970 reads as zero: the log's own clock then holds it.
+        // A clock set before 1970 reads as zero. Raft log time does not follow it backwards.
         let wall = SystemTime::now().duration_since(UNIX_EPOCH);
         let wall_us = wall.map_or(0, |wall| {
             u64::try_from(wall.as_micros()).unwrap_or(u64::MAX)
@@ -99,18 +98,18 @@ fn micros(time: rustix::time::Timespec) -> u64 {
         .saturating_add(nanos / 1_000)
 }
 
-/// How far the wall clock may move between two stamps beyond what has passed.
+/// A larger difference between wall time and elapsed time since the last stamp is a jump.
 const JUMP_US: u64 = 10_000_000;
-/// How far it may be off from itself afterwards and still be the same new time.
+/// How far the wall clock may drift after a jump and still count as stable.
 const STEADY_US: u64 = 1_000_000;
-/// How long a new time must have stood before it is believed.
+/// How long a new time must be stable before it is accepted.
 const NEW_TIME_BELIEVED_AFTER: Duration = Duration::from_secs(5);
-/// A clock that is further off needs a person's word.
+/// A larger jump is accepted only with an operator's confirmation (`--accept-clock`).
 const FOLLOWED_US: u64 = 90 * 86_400_000_000;
 
-/// Stamps entries with the wall clock, but does not follow it through a jump at once: one entry
-/// from 2099 would freeze every window and expire every grant for good. After a jump it goes on by
-/// elapsed time and says so, until the new time has stood for a while.
+/// Timestamps entries with the wall clock, but does not follow a jump immediately: one entry from
+/// 2099 would freeze every window and expire every grant permanently. After a jump it continues by
+/// elapsed time and reports the jump, until the new time has been stable for a while.
 #[derive(Debug)]
 pub struct Stamps {
     clock: Clock,
@@ -124,18 +123,18 @@ struct Followed {
     jump: Option<Jump>,
 }
 
-/// The wall clock went elsewhere, or came from there and nobody has put that on record.
+/// A jump of the wall clock that is not accepted yet, or is accepted but not recorded yet.
 #[derive(Clone, Copy, Debug)]
 struct Jump {
-    /// What it showed when that was seen.
+    /// The wall time when the jump was detected.
     to: Micros,
     since: Moment,
-    /// Stamps go by it.
+    /// Whether stamps use the new time.
     followed: bool,
 }
 
 impl Stamps {
-    /// Begins at the wall clock as it is.
+    /// Starts at the current wall time.
     pub fn new(clock: Clock) -> Self {
         let last = (clock.wall(), clock.moment());
         Self {
@@ -149,15 +148,15 @@ impl Stamps {
         self.stamped().last.0
     }
 
-    /// Whether the wall clock is elsewhere than where it was last followed to, or was and came from
-    /// there a moment ago. Calls wait for that.
+    /// Whether a clock jump is pending: not accepted yet, or not recorded yet. Calls wait until it
+    /// is resolved.
     pub fn has_jumped(&self) -> bool {
-        // A clock that came back is seen though nothing is proposed meanwhile.
+        // Take a new stamp, to notice a restored clock even while nothing is proposed.
         self.stamped().jump.is_some()
     }
 
-    /// Goes on by the new time once it has stood for a while. True: stamps go by it, and calls wait
-    /// for [`Stamps::settled`].
+    /// Accepts the new time once it has been stable for a while. If this returns true, stamps use
+    /// the new time, and calls wait for [`Stamps::settled`].
     pub fn follow(&self) -> bool {
         let mut state = self.stamped();
         let (wall, moment) = (self.clock.wall(), self.clock.moment());
@@ -175,13 +174,13 @@ impl Stamps {
         state.jump.is_some_and(|jump| jump.followed)
     }
 
-    /// The new time is on record, where it has to be.
+    /// Clears an accepted jump, once the new time has been recorded if that is necessary.
     pub fn settled(&self) {
         let mut state = self.stamped();
         state.jump = state.jump.filter(|jump| !jump.followed);
     }
 
-    /// The state, with a stamp for now.
+    /// Locks the state, and updates it with a stamp for the current time.
     fn stamped(&self) -> MutexGuard<'_, Followed> {
         let mut state = self.state.lock();
         let (wall, moment) = (self.clock.wall(), self.clock.moment());
@@ -228,13 +227,13 @@ mod tests {
 
     const HOUR_US: u64 = 3_600_000_000;
 
-    /// A clock that shows what it holds more than the machine's, and stamps by it.
+    /// Returns an adjustable offset from the system clock, and stamps that use it.
     fn movable() -> (&'static AtomicU64, Stamps) {
         let moved: &'static AtomicU64 = Box::leak(Box::new(AtomicU64::new(HOUR_US)));
         (moved, Stamps::new(Clock::default().moved_by(moved)))
     }
 
-    /// As if the jump had been seen that much earlier.
+    /// Acts as if the jump had been detected `time` earlier.
     fn pass(stamps: &Stamps, time: Duration) {
         let mut state = stamps.state.lock();
         if let Some(jump) = &mut state.jump {

@@ -22,23 +22,23 @@ use super::{ConnectFailure, ProxyCredentials, within};
 use crate::clock::{Clock, Moment};
 use crate::tls::PrivateCa;
 
-/// Addresses of one name that are tried.
+/// The most addresses of one host name that are tried.
 const ADDRESSES_MAX: usize = 8;
-/// Bytes of a proxy's answer.
+/// The size limit for the headers of a proxy's response.
 const PROXY_HEAD_BYTES_MAX: usize = 8 << 10;
 
-/// Where connections may not go, and how they get there.
+/// The restrictions and proxy settings for outgoing connections.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectRules {
-    /// Ports that this process listens on: a server there would be the gate itself.
+    /// The ports that this process listens on. A server there would be the gateway itself.
     pub own_ports: Vec<u16>,
-    /// All that leaves this machine goes through this HTTP proxy, as `HOST:PORT`.
+    /// The HTTP proxy for all connections that leave this machine, as `HOST:PORT`.
     pub proxy: Option<String>,
     /// Where the proxy's `NAME:PASSWORD` is. It is read for each connection, so it can be rotated.
     pub proxy_credentials: Option<Arc<dyn ProxyCredentials>>,
 }
 
-/// A connection that HTTP is spoken on.
+/// A plain or TLS connection to a server.
 pub(super) enum UpstreamSocket {
     Plain(Gated),
     Tls(Box<TlsStream<Gated>>),
@@ -64,7 +64,7 @@ pub(super) async fn connect(
         if is_own(&socket, &ways.own_ports) {
             return Err(ConnectFailure::Ourselves);
         }
-        // Calls are small and wait for each other's answers: never hold a segment back.
+        // Requests are small and wait for their responses, so disable Nagle's algorithm.
         socket
             .set_nodelay(true)
             .map_err(ConnectFailure::Unreachable)?;
@@ -90,7 +90,7 @@ pub(super) async fn connect(
     }
 }
 
-/// Whether it failed by being late. Only the caller knows which deadline that was.
+/// Distinguishes a timeout from other failures. Only the caller knows which deadline passed.
 pub(super) enum Late<E> {
     No(E),
     Yes,
@@ -108,7 +108,7 @@ async fn addresses(origin: &Origin) -> Result<Vec<SocketAddr>, ConnectFailure> {
                 .collect()
         }
     };
-    // One forbidden address spoils the name: whoever serves it is playing.
+    // One forbidden address rejects the whole name, because its DNS cannot be trusted.
     let is_outside = |address: &&SocketAddr| !may_have(origin, address.ip());
     match found.iter().find(is_outside) {
         Some(address) => Err(ConnectFailure::AddressForbidden {
@@ -137,7 +137,7 @@ async fn through(
         Host::Ipv4(address) => Some(IpAddr::V4(*address)),
         Host::Ipv6(address) => Some(IpAddr::V6(*address)),
     };
-    // Of a name nobody here knows where the proxy finds it.
+    // The proxy resolves host names, so their addresses cannot be checked here.
     match literal {
         Some(address) if may_have(origin, address) => {}
         None if origin.public || origin.networks.is_empty() => {}
@@ -152,7 +152,7 @@ async fn through(
         *authorization
     ));
     socket.write_all(request.as_bytes()).await.map_err(failed)?;
-    // Byte by byte: what follows the head is the server's.
+    // Read byte by byte, because everything after the headers comes from the server.
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() >= PROXY_HEAD_BYTES_MAX {
@@ -183,8 +183,8 @@ async fn proxy_authorization(ways: &ConnectRules) -> Result<Zeroizing<String>, C
     Ok(format!("Proxy-Authorization: Basic {}\r\n", *encoded).into())
 }
 
-/// Tries each address in turn, each with its share of the time that is left, so that one black
-/// hole does not hide the others.
+/// Tries each address in turn, each with its share of the remaining time, so that one unresponsive
+/// address does not use up the time of the others.
 async fn dial(
     addresses: &[SocketAddr],
     clock: Clock,
@@ -197,7 +197,7 @@ async fn dial(
         let share = deadline.left(now).checked_div(shares).unwrap_or_default();
         let attempt = TcpStream::connect(address);
         let attempt = match remaining {
-            // The last one has all the time there is; the caller holds that deadline.
+            // The last address gets all the remaining time. The caller enforces that deadline.
             1 => Ok(attempt.await),
             _ => within(clock, now.after(share), attempt).await,
         };
@@ -230,7 +230,7 @@ fn may_have(origin: &Origin, address: IpAddr) -> bool {
     }
 }
 
-/// Whether the internet routes it, by IANA's registries of special addresses (RFC 6890).
+/// Whether an address is publicly routable, by IANA's special-purpose registries (RFC 6890).
 fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => {
@@ -256,8 +256,8 @@ fn is_allowed(address: IpAddr, networks: &[IpNet]) -> bool {
     !is_forbidden(address) && (networks.is_empty() || networks.iter().any(inside))
 }
 
-/// Addresses that no server has: a name that leads there asks the machine's own cloud metadata, or
-/// many machines at once. Private networks are allowed: that is where servers are.
+/// Addresses that no server may have: they reach the machine's cloud metadata service, or many
+/// machines at once. Private networks are allowed, because servers often run there.
 fn is_forbidden(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => is_forbidden_v4(address),

@@ -13,29 +13,28 @@ use super::secret::{FixedHeader, HeaderError, SecretError, SecretValue, Secrets,
 
 /// `application/json`.
 pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
-/// The upstream's session id. Not on either list: the caller opens and seals it.
+/// The upstream session ID. It is on neither allowlist: the caller decrypts and encrypts it.
 pub const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
 
 const BAGGAGE: HeaderName = HeaderName::from_static("baggage");
-/// After which event a stream goes on.
+/// The ID of the event after which a stream resumes.
 pub const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 const MCP_METHOD: HeaderName = HeaderName::from_static("mcp-method");
 const MCP_NAME: HeaderName = HeaderName::from_static("mcp-name");
-/// The protocol's revision.
 pub const PROTOCOL_VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-/// One for each argument that a tool's schema mirrors.
+/// The prefix of the headers that mirror a tool's arguments, as its schema declares.
 const MCP_PARAM: &str = "mcp-param-";
 
 /// `text/event-stream`.
 pub const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
-/// Both forms of an answer: the gate reads either, and many servers insist on both.
+/// Accepts both response formats. The gateway reads either, and many servers insist on both.
 pub const BOTH_FORMS: HeaderValue = HeaderValue::from_static("application/json, text/event-stream");
 
-/// Client to server, one value each: which of two would the server believe?
+/// Forwarded from client to server. Each may appear only once, because two values are ambiguous.
 const FORWARDED_ONCE: [HeaderName; 5] = [
     CONTENT_TYPE,
     LAST_EVENT_ID,
@@ -43,20 +42,19 @@ const FORWARDED_ONCE: [HeaderName; 5] = [
     MCP_NAME,
     PROTOCOL_VERSION,
 ];
-/// Client to server, lists.
+/// Forwarded from client to server. These are lists, and may be repeated.
 const FORWARDED_LISTS: [HeaderName; 3] = [ACCEPT, BAGGAGE, TRACESTATE];
-/// Server to client.
+/// Forwarded from server to client.
 const RETURNED: [HeaderName; 3] = [ALLOW, CACHE_CONTROL, RETRY_AFTER];
 
-/// A header that may stand once stands twice.
+/// A header that may appear only once is repeated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("header `{name}` appears more than once; send it once")]
 pub struct Repeated {
-    /// The header.
     pub name: HeaderName,
 }
 
-/// In which forms a client takes an answer.
+/// The response formats that a client accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forms {
     /// Either, as every client should.
@@ -68,7 +66,7 @@ pub enum Forms {
 }
 
 impl Forms {
-    /// By the `Accept` headers of a request. None, or none that names either form, takes both.
+    /// Reads the `Accept` headers of a request. If they name neither format, both are accepted.
     pub fn taken(headers: &HeaderMap) -> Self {
         let (mut json, mut events) = (false, false);
         for value in headers.get_all(ACCEPT) {
@@ -95,14 +93,14 @@ impl Forms {
     }
 }
 
-/// What of a client's headers its server is told; ask before anything is decided. `passed` are
-/// those that the server's definition names beside. The caller adds [`SESSION_ID`].
+/// The client's headers to forward to its server. Call it before the policy is evaluated. `passed`
+/// are the additional headers in the server's definition. The caller adds [`SESSION_ID`].
 pub fn forwarded(inbound: &HeaderMap, passed: &[String]) -> Result<HeaderMap, Repeated> {
     let mut out = HeaderMap::with_capacity(12);
     for name in FORWARDED_ONCE {
         copy_once(inbound, &name, &mut out)?;
     }
-    // A label; the first of several is as good as any.
+    // This is only a label, so the first of several values will do.
     if let Some(agent) = inbound.get(USER_AGENT) {
         out.insert(USER_AGENT, agent.clone());
     }
@@ -111,7 +109,7 @@ pub fn forwarded(inbound: &HeaderMap, passed: &[String]) -> Result<HeaderMap, Re
             out.append(&name, value.clone());
         }
     }
-    // Of two parents none is the right one: the trace begins anew (W3C Trace Context, 3.2.2).
+    // With two parents neither is valid, and the trace restarts (W3C Trace Context, 3.2.2).
     let mut parents = inbound.get_all(TRACEPARENT).iter();
     match (parents.next(), parents.next()) {
         (Some(parent), None) => drop(out.insert(TRACEPARENT, parent.clone())),
@@ -124,7 +122,7 @@ pub fn forwarded(inbound: &HeaderMap, passed: &[String]) -> Result<HeaderMap, Re
         copy_once(inbound, name, &mut out)?;
     }
     for name in passed.iter().filter_map(|name| passable(name).ok()) {
-        // Those above have their own rule.
+        // The headers above have their own rules.
         if !out.contains_key(&name) {
             copy_once(inbound, &name, &mut out)?;
         }
@@ -135,8 +133,8 @@ pub fn forwarded(inbound: &HeaderMap, passed: &[String]) -> Result<HeaderMap, Re
     Ok(out)
 }
 
-/// What of a server's headers its client is told with a message, or with none. Of a repeated one it
-/// is the first value. The content type is not among them: the gate has read what it is.
+/// The server's headers to forward with a buffered or empty response. A repeated header keeps its
+/// first value. The content type is left out, because the gateway sets it from what it has parsed.
 pub fn of_message(upstream: &HeaderMap) -> HeaderMap {
     let mut out = HeaderMap::with_capacity(RETURNED.len() + 1);
     for name in RETURNED {
@@ -148,7 +146,8 @@ pub fn of_message(upstream: &HeaderMap) -> HeaderMap {
     out
 }
 
-/// The same with a stream of events. Nothing on the way may hold it back: not every server says so.
+/// Like [`of_message`], for an event stream. Adds headers that stop proxies from buffering it,
+/// because not every server sends them.
 pub fn of_stream(upstream: &HeaderMap) -> HeaderMap {
     let mut out = of_message(upstream);
     out.insert(CONTENT_TYPE, EVENTS);
@@ -158,8 +157,8 @@ pub fn of_stream(upstream: &HeaderMap) -> HeaderMap {
     out
 }
 
-/// Adds a server's fixed headers for a grant, over what the client sent under the same names. The
-/// kept credentials among them are noted.
+/// Adds a server's configured headers for a grant, replacing any that the client sent. Stored
+/// credentials are added to `carried`, and all secrets to `used`.
 pub async fn add_fixed(
     headers: &mut HeaderMap,
     fixed: &[FixedHeader],
@@ -201,8 +200,8 @@ pub fn challenge_parameter<'a>(
     })
 }
 
-/// The name of a client's header that may go on to a server. What is between the client and the
-/// gate never does: the token, cookies, the hop, and what the protocol says in headers.
+/// Validates the name of a client header to be forwarded to a server. Headers between the client
+/// and the gateway are rejected: the token, cookies, hop-by-hop headers and protocol headers.
 pub fn passable(name: &str) -> Result<HeaderName, HeaderError> {
     let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_invalid| HeaderError::Name {
         name: name.to_owned(),

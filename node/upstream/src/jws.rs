@@ -31,7 +31,6 @@ pub struct JwsKey {
 pub struct SelfSigned<C> {
     /// The key's thumbprint. The caller must decide whether to trust it.
     pub key_id: String,
-    /// What the token says.
     pub claims: C,
 }
 

@@ -62,16 +62,16 @@ pub enum NotSent {
     /// The server closed each connection, new ones too, before the request was written.
     #[error("the server closed {connections} connections before the request was sent")]
     HandedBack {
-        /// How many connections were tried.
+        /// The number of connections that were tried.
         connections: u32,
     },
-    /// The session's program or stream has ended, or never was.
+    /// The session's process or stream has ended, or never existed.
     #[error("the session's server is no longer running")]
     NoSession,
-    /// The server opens no stream of events, as one of 2024-11-05 does.
+    /// The server did not open the event stream that protocol 2024-11-05 requires.
     #[error("the server did not open an event stream that names its endpoint")]
     NoStream,
-    /// The gate signs in at the server, and has no token for it.
+    /// The server uses upstream OAuth, and the gateway has no token for it.
     #[error("no access token is available for the server")]
     NoToken(#[source] broker::NoToken),
     /// All connections to this server stayed busy until the admit deadline.
@@ -80,18 +80,17 @@ pub enum NotSent {
         /// `[limits] upstream_connections`.
         connections: usize,
     },
-    /// The server is a program, and it takes no message.
+    /// The stdio server cannot accept a message.
     #[error("the stdio server cannot accept messages")]
     Program(#[source] ProgramFailure),
-    /// The gate says what a server of this kind would say, which has no words for HTTP itself.
+    /// An HTTP error that the gateway returns on behalf of a server that does not speak HTTP.
     #[error("the gateway responded on behalf of the server: {text}")]
     Refused {
-        /// HTTP status.
         status: u16,
-        /// For the client; empty: no body.
+        /// The message for the client. If it is empty, the response has no body.
         text: &'static str,
     },
-    /// A value that the server is to be sent.
+    /// A credential for the server is not available.
     #[error("a credential for the server is missing")]
     Secret(#[source] SecretError),
     /// The request must be signed, and this node cannot do that.
@@ -105,58 +104,57 @@ pub enum NotSent {
     },
 }
 
-/// How a private CA is named, wherever a [`Pool`] connects.
+/// The advice on specifying a private CA, for all users of a [`Pool`].
 const NAME_CA: &str = "specify its CA (`server set --server-ca-file`, `[upstream] ca_file` or \
                        `[sso] ca_file` on a node; `--ca-file` for `connect`)";
 
 /// Reads the proxy's `NAME:PASSWORD`.
 pub trait ProxyCredentials: std::fmt::Debug + Send + Sync {
-    /// Its present value.
+    /// Reads the current value.
     fn read(&self) -> BoxFuture<'_, Result<HeaderValue, ConnectFailure>>;
 }
 
 /// Why no connection was made.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectFailure {
-    /// The name leads to an address that no server is allowed to have.
+    /// The host name resolves to an address that the server is not allowed to have.
     #[error(
         "the server's host name resolves to {address}, which is not an allowed address for this \
          server"
     )]
     AddressForbidden {
-        /// The address.
         address: IpAddr,
     },
     /// The name has no address.
     #[error("the server's host name does not resolve to any address")]
     NoAddress,
-    /// A listener of this very node.
+    /// The address is one of this node's own listeners.
     #[error("the server's address is this node's own address")]
     Ourselves,
-    /// The proxy does not connect.
+    /// The proxy did not open the tunnel.
     #[error("the proxy did not connect to the server: status {status}")]
     Proxy {
-        /// What it says; 0: nothing that can be read.
+        /// The proxy's status, or 0 if its response could not be parsed.
         status: u16,
     },
-    /// The proxy answers 407, or its credentials cannot be read.
+    /// The proxy responded with 407, or its credentials cannot be read.
     #[error(
         "the proxy credentials are missing or were rejected; `upstream.proxy_credentials` must \
          name a file or variable that contains `NAME:PASSWORD`"
     )]
     ProxyCredentials(#[source] Option<Box<SecretError>>),
-    /// It could not be reached several times in a row, and is left alone for a while.
+    /// The server was unreachable several times in a row, so connections are backing off.
     #[error(
         "the server was unreachable (failed attempts: {failures}); retrying in {} s",
         left.as_secs()
     )]
     Resting {
-        /// In a row.
+        /// The number of consecutive failures.
         failures: u32,
-        /// Until then.
+        /// The time until the next attempt.
         left: Duration,
     },
-    /// No answer within the connect deadline, TLS included.
+    /// The connect timeout expired, which includes the TLS handshake.
     #[error("the connection timed out after {} ms", after.as_millis())]
     TimedOut {
         /// `[timeouts] connect`.
@@ -165,10 +163,10 @@ pub enum ConnectFailure {
     /// The TLS handshake failed: certificate, version, or not TLS at all.
     #[error("the TLS handshake failed: {}", tls::explain_handshake(.0, NAME_CA))]
     Tls(io::Error),
-    /// The proxy finds the server, and the server is held to networks.
+    /// The server is restricted to networks, which cannot be checked because a proxy resolves it.
     #[error("cannot check which network the server is in, because a proxy is used")]
     Unplaced,
-    /// No address of the server took the connection.
+    /// None of the server's addresses accepted the connection.
     #[error("the server did not accept the connection")]
     Unreachable(#[source] io::Error),
     /// The name could not be looked up.
@@ -176,30 +174,30 @@ pub enum ConnectFailure {
     Unresolved(#[source] io::Error),
 }
 
-/// Why there is no whole response to a request that was sent. The request may have run.
+/// Why a sent request has no complete response. The request may have run.
 #[derive(Debug, thiserror::Error)]
 pub enum Broken {
     /// The connection ended before the response did.
     #[error("the server closed the connection before its response was complete")]
     Closed(#[source] hyper::Error),
-    /// The reply ended before its answer.
+    /// The stream ended before the JSON-RPC response.
     #[error("the stream ended before the response arrived")]
     Ended,
     /// The connection failed.
     #[error("the connection to the server failed")]
     Connection(#[source] hyper::Error),
-    /// What came is not HTTP/1.1, or its head is too large.
+    /// The response is not HTTP/1.1, or its headers are too large.
     #[error("the server's response is not valid HTTP/1.1")]
     Malformed(#[source] hyper::Error),
-    /// No reply within the deadline. The connection was dropped.
+    /// No response arrived before the deadline. The connection was dropped.
     #[error("timed out waiting for the response")]
     TimedOut,
-    /// The reply is larger than it may be. It was not read to its end.
+    /// The response exceeds its size limit. It was not read to its end.
     #[error("the server's response is larger than {limit} bytes")]
     TooLarge {
         /// The limit in bytes.
         limit: usize,
-        /// How many were announced, or came.
+        /// The bytes that were announced or received.
         bytes: u64,
     },
     /// The body is not encoded as its `Content-Encoding` says.

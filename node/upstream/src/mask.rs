@@ -23,19 +23,19 @@ use crate::secret::SecretValue;
 const MARK: &[u8] = b"[credential removed by the gateway; do not write this back]";
 /// Shorter values are mostly settings, such as `true` or `eu-1`, and occur in ordinary text.
 const SECRET_BYTES_MIN: usize = 8;
-/// So does a word such as `postgres`, and a number such as an account id, of up to this length.
+/// Words such as `postgres`, and numbers such as account IDs, are ordinary up to these lengths.
 const WORD_BYTES_MAX: usize = 10;
 const NUMBER_BYTES_MAX: usize = 12;
 /// Shorter lines of a multi-line value are mostly its syntax.
 const LINE_BYTES_MIN: usize = 20;
-/// JSON inside four levels of JSON strings has this many before a quote.
+/// JSON inside four levels of JSON strings has this many backslashes before a quote.
 const BACKSLASHES_MAX: usize = 32;
 
 type Needle = Zeroizing<Vec<u8>>;
 
 /// The values to remove.
 pub struct SecretMask {
-    /// By their first byte, and then the longest first, so that none is left in part.
+    /// Sorted by first byte, and then longest first, so that no value is removed only in part.
     needles: Vec<Needle>,
     /// Whether a match can begin with this byte.
     begins: [bool; 256],
@@ -43,7 +43,7 @@ pub struct SecretMask {
 
 /// How the beginning of a text compares with a value.
 enum NeedleMatch {
-    /// So many bytes of the text spell the value.
+    /// This many bytes of the text match the value.
     Whole(usize),
     /// The text ends inside what may be the value.
     Partial,
@@ -51,7 +51,7 @@ enum NeedleMatch {
 }
 
 impl SecretMask {
-    /// None where there is nothing to remove, so that such a server's responses cost nothing more.
+    /// `None` if there is nothing to remove, so that such a server's responses have no overhead.
     pub fn of(values: &[SecretValue]) -> Option<Arc<Self>> {
         let mut needles: Vec<Needle> = values.iter().flat_map(needles).collect();
         needles.retain(|needle| !is_ordinary(needle));
@@ -69,12 +69,12 @@ impl SecretMask {
         Some(Arc::new(Self { needles, begins }))
     }
 
-    /// A whole message without the values.
+    /// Removes the values from a complete message.
     pub(crate) fn message(&self, mut message: Bytes) -> Bytes {
         self.take(&mut message, true)
     }
 
-    /// A response without the values. The session id stays: it only goes back to the server.
+    /// Removes the values from a response. The session ID stays: it only goes back to the server.
     pub(crate) fn response(self: Arc<Self>, response: Response<ReplyBody>) -> Response<ReplyBody> {
         let (mut parts, body) = response.into_parts();
         for (name, value) in &mut parts.headers {
@@ -91,14 +91,14 @@ impl SecretMask {
         Response::from_parts(parts, body.filtered(filter))
     }
 
-    /// Takes all of `text` but an end that may be the beginning of a value.
+    /// Takes and masks `text`, except for a suffix that may be the beginning of a value.
     fn take(&self, text: &mut Bytes, is_last: bool) -> Bytes {
         let (masked, taken) = self.replace(text, is_last);
         let taken = text.split_to(taken);
         masked.map_or(taken, Bytes::from)
     }
 
-    /// The text without the values, if it has any, and how many of its bytes that stands for.
+    /// Returns the masked text, if any value was found, and how many input bytes were consumed.
     fn replace(&self, text: &[u8], is_last: bool) -> (Option<Vec<u8>>, usize) {
         let may_begin = |byte: &u8| self.begins.get(usize::from(*byte)) == Some(&true);
         let (mut masked, mut copied, mut at) = (None::<Vec<u8>>, 0, 0);
@@ -196,7 +196,7 @@ fn needles(value: &SecretValue) -> Vec<Needle> {
     all
 }
 
-/// Without a last backslash, which could not be told from an escape that follows it.
+/// Strips trailing backslashes, which could not be told apart from a following escape.
 fn needle(bytes: &[u8]) -> Needle {
     let last = bytes.iter().rposition(|byte| *byte != b'\\');
     Needle::new(bytes.split_at(last.map_or(0, |last| last + 1)).0.to_vec())
@@ -269,7 +269,7 @@ fn compare(mut needle: &[u8], text: &[u8], is_last: bool) -> NeedleMatch {
                 (letter.len_utf8(), bytes)
             }
             (_, Escape::Byte(byte)) if byte == *wanted => (1, 3),
-            // Each level of quoting doubles them.
+            // Each level of quoting doubles the backslashes.
             (Some(b'\\'), _) if *wanted == b'\\' => (backslashes(needle), backslashes(rest)),
             (Some(byte), _) if byte == wanted || (*byte, *wanted) == (b'+', b' ') => (1, 1),
             (Some(_) | None, _) => return NeedleMatch::No,
@@ -286,7 +286,7 @@ enum Escape {
     Byte(u8),
     /// A JSON escape, and its length.
     Of(char, usize),
-    /// The text ends inside it.
+    /// The text ends inside the escape.
     Cut,
     None,
 }

@@ -42,28 +42,27 @@ use super::target::{Origin, Target};
 use super::{Broken, ConnectFailure, NotSent, within};
 use crate::clock::{Clock, Moment};
 
-/// Connections that are tried for one request: a kept one, then new ones only.
+/// The most connections to try for one request. Only the first may be a reused one.
 const CONNECTIONS_TRIED_MAX: u32 = 3;
 /// A request on another runtime's connection wakes a thread six times. After this many in a row
 /// the connection is closed, so that the next one is opened where it is used.
 const FOREIGN_USES_MAX: u32 = 16;
 
-/// The pool's bounds.
+/// The limits and timeouts of a pool.
 #[derive(Clone, Debug)]
 pub struct PoolLimits {
-    /// For one connection, TLS included.
+    /// The timeout for opening a connection, including TLS.
     pub connect: Duration,
     /// Connections to one server, busy and idle. A stream holds its own until it ends.
     pub connections: usize,
-    /// Bytes of a response's head. At least 8192.
+    /// The size limit for a response's headers. At least 8192.
     pub head_bytes: usize,
-    /// A kept connection is closed after so long. Common servers close after 5 s, and a request
-    /// that crosses their closing may have run for all we know: be earlier. A server that names
-    /// its own time (`Keep-Alive: timeout=…`) is left a second before that.
+    /// The idle timeout of a connection. Common servers close after 5 s, and a request that races
+    /// with that may have run, so the pool closes earlier. If a server announces its own timeout
+    /// (`Keep-Alive: timeout=…`), the pool closes a second before it.
     pub idle: Duration,
-    /// Servers with connections at once.
+    /// The most servers that have connections at once.
     pub origins: usize,
-    /// Where connections go, and where not.
     pub ways: ConnectRules,
 }
 
@@ -80,12 +79,11 @@ impl Default for PoolLimits {
     }
 }
 
-/// One request. `Host`, framing and hop-by-hop headers are the pool's and are replaced.
+/// One request. The pool replaces its `Host`, framing and hop-by-hop headers.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
     /// `POST`, `GET` or `DELETE`.
     pub method: Method,
-    /// What the server is told beside the body.
     pub headers: HeaderMap,
     /// Sent as it is, with its length.
     pub body: Bytes,
@@ -119,7 +117,7 @@ struct Connection {
     gate: Arc<SendGuard>,
     /// The runtime that drives its socket.
     runtime: runtime::Id,
-    /// Requests in a row from other runtimes.
+    /// The number of consecutive requests from other runtimes.
     foreign_uses: u32,
 }
 
@@ -135,7 +133,7 @@ type PendingResponse = Pin<
     Box<dyn Future<Output = Result<Response<Incoming>, TrySendError<Request<Full<Bytes>>>>> + Send>,
 >;
 
-/// A request whose first byte is gone. Dropping it closes the connection; the request may have run.
+/// A request whose first byte was sent. Dropping it closes the connection; it may still have run.
 pub struct SentRequest {
     answer: Arrival,
     lease: Lease,
@@ -167,16 +165,16 @@ impl Pool {
         }
     }
 
-    /// Connections that one server may have.
+    /// The connection limit for each server.
     pub fn connections(&self) -> usize {
         self.shared.limits.connections
     }
 
-    /// Sends a request, its first byte before `admit` or not at all.
+    /// Sends a request. Nothing is sent if the first byte cannot go out before `admit`.
     ///
-    /// A request that a connection hands back with no byte sent takes another one; nothing else is
-    /// ever sent twice. Dropping this future on its way leaves open whether it was sent: run it in
-    /// a task.
+    /// If a connection fails before any byte is sent, the request moves to another one. Nothing
+    /// else is ever retried. Not cancel safe: if this future is dropped, it is unknown whether the
+    /// request was sent, so run it in a task.
     pub async fn send(
         &self,
         target: &Target,
@@ -243,8 +241,8 @@ impl Pool {
         }
     }
 
-    /// Closes idle connections and opens no new ones; requests on their way go on, and their
-    /// connections close after them.
+    /// Closes idle connections and opens no new ones. In-flight requests continue, and their
+    /// connections close afterwards.
     pub fn close(&self) {
         let lanes = mem::replace(&mut *self.shared.lanes(), Lanes::Closed);
         if let Lanes::Open(lanes) = lanes {
@@ -270,7 +268,7 @@ impl PoolShared {
             return Ok(Arc::clone(lane));
         }
         if lanes.len() >= self.limits.origins {
-            // Only lanes that nobody holds and that keep no connection.
+            // Evict only the origins that are not in use and have no idle connection.
             lanes.retain(|_origin, lane| Arc::strong_count(lane) > 1 || !lane.idle().is_empty());
         }
         if lanes.len() >= self.limits.origins {
@@ -334,7 +332,7 @@ impl PoolShared {
         let mut builder = Builder::new();
         builder.max_buf_size(self.limits.head_bytes);
         let (sender, connection) = builder.handshake(wire).await?;
-        // Not kept alive by its drivers, or a lane would outlive the pool.
+        // A weak reference, or the drivers would keep the origin alive after the pool is gone.
         let lane = Arc::downgrade(lane);
         let period = self.limits.idle;
         self.tasks.spawn(async move {
@@ -346,7 +344,7 @@ impl PoolShared {
                         tracing::debug!(%error, "an upstream connection ended");
                         return;
                     }
-                    // Every driver looks after the whole lane: there is no reaper to stop.
+                    // Every driver reaps for the whole origin, so no reaper task must be stopped.
                     Err(_elapsed) => reap(&lane),
                 }
             }
@@ -356,7 +354,7 @@ impl PoolShared {
 }
 
 impl Lease {
-    /// Returns the connection: the response was read to its end.
+    /// Returns the connection to the pool, after the response was read to its end.
     pub(super) fn finish(self, server_limit: Option<Duration>) {
         let Self {
             lane,
@@ -371,11 +369,11 @@ impl Lease {
         connection.gate.disarm();
         let until = lane.clock.moment().after(keep);
         lane.idle().push(Idle { connection, until });
-        // Closed in between: the list was cleared, and this one would be left behind.
+        // If the pool was closed meanwhile, this connection would otherwise be left behind.
         if lane.permits.is_closed() {
             lane.idle().clear();
         }
-        // After the push, or its next holder would find none idle and open one too many.
+        // Release after the push, or the next holder would find none idle and open one too many.
         drop(permit);
     }
 }
@@ -386,7 +384,7 @@ enum Offered {
     Unsent(Lease),
 }
 
-/// Hands the request to one connection and waits until its first byte is gone, or certainly not.
+/// Gives the request to one connection, and waits until its first byte is sent or never will be.
 async fn offer(
     mut lease: Lease,
     request: Request<Full<Bytes>>,
@@ -397,14 +395,14 @@ async fn offer(
     let mut exchange: PendingResponse = Box::pin(lease.connection.sender.try_send_request(request));
     let mut answer = None;
     let decided = poll_fn(|cx| {
-        // The answer may come in the same turn as the first byte; it is polled at most to its end.
+        // The response may be ready in the same poll as the first byte. Never poll it after that.
         if let Poll::Ready(result) = exchange.as_mut().poll(cx) {
             answer = Some(result);
             return Poll::Ready(());
         }
-        // A request that crossed the end of its connection can lie in the queue between the two,
-        // where nobody drops it before the sender goes: tokio's channel promises no more. The end
-        // itself is seen here, and the gate says for certain whether a byte is gone.
+        // A request that races with the end of its connection can stay in hyper's queue until the
+        // sender is dropped, because tokio's channel promises no more. So detect the end here. The
+        // send guard knows for certain whether a byte was sent.
         if let Poll::Ready(Err(_ended)) = lease.connection.sender.poll_ready(cx) {
             return Poll::Ready(());
         }
@@ -429,7 +427,7 @@ async fn offer(
     }
 }
 
-/// The request as it is written: framing, `Host` and hop-by-hop headers are ours alone.
+/// Builds the request for the wire. Only the pool sets framing, `Host` and hop-by-hop headers.
 fn writable(target: &Target, outgoing: Outgoing) -> Request<Full<Bytes>> {
     let Outgoing {
         method,
@@ -456,7 +454,7 @@ fn writable(target: &Target, outgoing: Outgoing) -> Request<Full<Bytes>> {
 }
 
 impl SentRequest {
-    /// The response's head, by `deadline`. After it the connection is dropped.
+    /// Waits for the response headers until `deadline`, after which the connection is dropped.
     pub async fn response(self, deadline: Moment) -> Result<Response<ReplyBody>, Broken> {
         let Self {
             answer,
@@ -487,7 +485,7 @@ impl fmt::Debug for SentRequest {
     }
 }
 
-/// A second before the server's own time, as it names it in `Keep-Alive: timeout=5`.
+/// One second less than the idle timeout that the server announces in `Keep-Alive: timeout=5`.
 fn server_idle_limit(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get("keep-alive")?.to_str().ok()?;
     let seconds = text.split(',').find_map(|part| {

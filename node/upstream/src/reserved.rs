@@ -5,8 +5,8 @@ use http::header::{
     EXPECT, FORWARDED, HOST, HeaderName, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
 };
 
-/// Headers that no server's definition may set: framing, hops, and what the protocol mirrors from
-/// the body that was decided.
+/// Whether a server's definition is forbidden to set this header: framing and hop-by-hop headers,
+/// and those that the protocol mirrors from the evaluated body.
 pub(crate) fn is_ours(name: &HeaderName) -> bool {
     const OURS: [HeaderName; 13] = [
         ACCEPT,

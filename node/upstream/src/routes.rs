@@ -30,35 +30,33 @@ use crate::{
 /// How a server is reached.
 #[derive(Debug)]
 pub enum Route {
-    /// Over HTTP, with headers of its own.
+    /// Over Streamable HTTP.
     Http {
-        /// Where it is.
         target: Target,
-        /// Sent with every request.
+        /// The configured headers, which are sent with every request.
         fixed: Vec<FixedHeader>,
     },
-    /// Over a stream of events that this node keeps.
+    /// Over an HTTP+SSE stream that this node holds open.
     Events(Events),
-    /// As a process of this node.
+    /// As a stdio server on this node.
     Program(Program),
 }
 
-/// A request whose first byte is gone, whichever way it went.
+/// A request whose first byte has been sent, over any transport.
 #[derive(Debug)]
 pub enum OnItsWay {
-    /// The gate's own answer, in the place of a server's.
+    /// The gateway has responded on behalf of the server.
     Answered(Response<ReplyBody>),
-    /// Sent to an HTTP server, with what removes its credentials from the response.
+    /// Sent to an HTTP server. The mask removes the request's credentials from the response.
     Connection(SentRequest, Option<Arc<SecretMask>>),
-    /// With a process or a stream that this node keeps.
+    /// Sent to a process or stream that this node holds.
     Program(stdio::SentMessage),
 }
 
-/// Why a server's definition leads nowhere. It was checked when it was put, by this or another
-/// node.
+/// Why a server's definition is unusable. This or another node validated it when it was stored.
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
-    /// The private CA.
+    /// The private CA is invalid.
     #[error("the server's CA certificate cannot be used")]
     Ca(#[source] TlsFileFault),
     /// A private CA for a server without TLS.
@@ -70,39 +68,38 @@ pub enum RouteError {
          with the certificate and its key"
     )]
     ClientCertificate,
-    /// The stored credential is no client certificate, or is not valid now.
+    /// The stored credential is not a client certificate, or is not valid now.
     #[error("the server's client certificate cannot be used")]
     StoredCertificate(#[source] Box<SecretError>),
     /// Signed requests over HTTP+SSE.
     #[error("signed requests need the Streamable HTTP transport; add `--without sign-requests`")]
     SignedEvents,
-    /// A header.
+    /// A configured header is invalid.
     #[error("a header configured for the server is invalid")]
     Header(#[source] HeaderError),
-    /// A network.
+    /// A network is not in CIDR notation.
     #[error("`{found}` is not a network; use CIDR notation, such as `10.0.0.0/8`")]
     Network {
-        /// As it was given.
         found: String,
     },
-    /// The program.
+    /// The stdio server's definition is invalid.
     #[error("the stdio server's configuration is invalid")]
     Program(#[source] ProgramError),
-    /// The address.
+    /// The URL is invalid.
     #[error("the server's URL is invalid")]
     Target(#[source] TargetError),
 }
 
-/// All servers: where they are, and what it takes to reach them.
+/// All upstream servers, and the connections, processes and credentials to reach them.
 #[derive(Debug)]
 pub struct Servers {
-    /// Ways by server, with the revision of its definition.
+    /// The cached route of each server, with the revision of its definition.
     known: Mutex<BTreeMap<ServerId, (u64, Arc<Route>)>>,
-    /// Values of fixed headers, by reference.
+    /// Resolves the secret references of configured headers.
     secrets: Secrets,
-    /// Connections to servers behind HTTP.
+    /// Connections to HTTP servers.
     pool: Pool,
-    /// Processes and streams that are kept for sessions.
+    /// The processes and streams of sessions.
     children: Children,
     /// Obtains and renews the tokens that servers want.
     pub broker: Arc<dyn Broker>,
@@ -159,7 +156,7 @@ impl Route {
         }
     }
 
-    /// Its address, unless it is a stdio server.
+    /// The server's address, unless it is a stdio server.
     pub fn target(&self) -> Option<&Target> {
         match self {
             Self::Http { target, .. } | Self::Events(Events { target, .. }) => Some(target),
@@ -167,7 +164,7 @@ impl Route {
         }
     }
 
-    /// All secrets that it needs.
+    /// All secrets that the route needs.
     pub fn references(&self) -> impl Iterator<Item = &Reference> {
         self.sent_references().chain(self.certificate())
     }
@@ -189,7 +186,7 @@ impl Route {
         values.flat_map(Template::references).chain(in_address)
     }
 
-    /// The audiences for which its calls need a token of their person.
+    /// The audiences for which calls need an exchanged token of their user.
     pub fn audiences(&self) -> impl Iterator<Item = &str> {
         let exchanged = self
             .references()
@@ -197,7 +194,7 @@ impl Route {
         exchanged.map(Reference::name)
     }
 
-    /// Whether programs from before credentials were kept can read it.
+    /// Whether versions that predate the credential store can read this definition.
     pub fn is_old(&self) -> bool {
         let (fixed, environment) = match self {
             Self::Http { fixed, .. } | Self::Events(Events { fixed, .. }) => (&**fixed, &[][..]),
@@ -209,7 +206,7 @@ impl Route {
             && environment.iter().all(|(_, value)| value.is_old())
     }
 
-    /// Whether this node keeps a process or a stream for each session.
+    /// Whether this node holds a process or a stream for each session.
     pub fn is_kept(&self) -> bool {
         match self {
             Self::Http { .. } => false,
@@ -250,7 +247,7 @@ fn address(
 }
 
 impl OnItsWay {
-    /// The response's head, by `deadline`.
+    /// Waits for the response headers until `deadline`.
     pub async fn response(self, deadline: Moment) -> Result<Response<ReplyBody>, Broken> {
         match self {
             Self::Answered(response) => Ok(response),
@@ -267,8 +264,8 @@ impl OnItsWay {
 }
 
 impl Servers {
-    /// Reaches servers by these means. `line_bytes`: the longest line of a program; `private`: the
-    /// node's directory, which programs must not read.
+    /// `line_bytes` is the size limit for a line from a stdio server. `private` is the data
+    /// directory, which stdio servers must not read.
     pub fn new(
         programs: Programs,
         line_bytes: usize,
@@ -285,7 +282,7 @@ impl Servers {
         }
     }
 
-    /// The way to a server, by its definition as it stood when somebody asked for it.
+    /// The route for the revision of a server's definition that `of` names.
     pub fn route(&self, of: ProcessOwner, upstream: &Upstream) -> Result<Arc<Route>, RouteError> {
         let mut known = self.known.lock();
         if let Some((revision, route)) = known.get(&of.server)
@@ -298,9 +295,9 @@ impl Servers {
         Ok(route)
     }
 
-    /// Sends a request for its holder, its first byte before `send_by` or not at all. `may_ask`:
-    /// what the server may ask while nobody listens, where this node keeps it. `carried`: the kept
-    /// credentials that go along are noted there.
+    /// Sends a request for `holder`. Nothing is sent if the first byte cannot go out before
+    /// `send_by`. `may_ask` says which requests a per-session server may make while no client
+    /// listens. The stored credentials that are sent are added to `carried`.
     pub async fn send(
         &self,
         route: &Route,
@@ -330,7 +327,7 @@ impl Servers {
         let told = self
             .children
             .send(kept, (holder, may_ask), outgoing, send_by, carried);
-        // Boxed, as are all rare ways: their room would be moved about with each call over HTTP.
+        // Boxed, like all rare paths, so that it does not enlarge the future of every HTTP call.
         let told = Box::pin(told);
         Ok(match told.await? {
             Handled::Answered(response) => OnItsWay::Answered(response),
@@ -338,7 +335,7 @@ impl Servers {
         })
     }
 
-    /// Whether all kept credentials are there that a grant's calls need: asked before anything is
+    /// Checks that all stored credentials for a grant's calls exist. Called before anything is
     /// recorded.
     pub fn check_kept(&self, route: &Route, grant: &GrantId) -> Result<(), SecretError> {
         if let Some(reference) = route.certificate() {
@@ -397,7 +394,7 @@ impl Servers {
         Box::pin(self.pool.probe(target)).await
     }
 
-    /// Whether this node runs programs.
+    /// Whether and how this node runs stdio servers.
     pub fn mode(&self) -> ProgramMode {
         self.children.mode()
     }
@@ -407,12 +404,12 @@ impl Servers {
         self.children.faults.take(holder).await
     }
 
-    /// Ends what is kept for nobody. See [`Children::look_after`].
+    /// Stops unused processes and streams. See [`Children::look_after`].
     pub fn look_after(&self, is_live: impl Fn(&ProcessOwner) -> bool) {
         self.children.look_after(is_live);
     }
 
-    /// Ends all that is kept, and opens no connection more.
+    /// Stops all processes and streams, and opens no more connections.
     pub fn close(&self) {
         self.pool.close();
         self.children.close();

@@ -34,40 +34,40 @@ pub use self::error::SecretError;
 pub use self::template::{Template, TemplatePart};
 pub use self::value::SecretValue;
 
-/// Bytes of one secret.
+/// The size limit for one secret.
 const SECRET_BYTES_MAX: usize = 16 << 10;
-/// Bytes of a secret's file, which may be in UTF-16 and have blank lines around the value.
+/// The size limit for a secret's file, which may be UTF-16 and have blank lines around the value.
 const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
-/// How long a file that was read is believed unchanged. Then it is read again, whatever its times
-/// and size say: two changes within one tick look alike.
+/// How long a file's contents are cached. The file is then read again regardless of its size and
+/// timestamps, which cannot reveal two changes within one tick.
 const FILE_REREAD_AFTER: Duration = Duration::from_secs(1);
-/// For a file to be read.
+/// The timeout for reading a file.
 const READ_WITHIN: Duration = Duration::from_secs(3);
-/// Files whose contents are remembered. Beyond it they are read at each use.
+/// The most files that are cached. Further files are read at each use.
 const FILES_MAX: usize = 1024;
 /// Where systemd puts a unit's credentials.
 const CREDENTIALS_DIRECTORY: &str = "CREDENTIALS_DIRECTORY";
 
-/// Where a value stands. Shown freely: it is no secret.
+/// A reference to a secret. It is not secret itself, and can be shown.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reference {
     /// `cred:NAME`: a systemd credential.
     Credential(String),
     /// `env:VAR`: an environment variable.
     Environment(String),
-    /// `exchange:AUDIENCE`: a token of the company's provider for the person whose grant it is.
+    /// `exchange:AUDIENCE`: a token from the identity provider for the grant's owner.
     Exchange(String),
     /// `file:PATH`, absolute.
     File(PathBuf),
-    /// `own:NAME`: kept by the gate, for the person whose grant it is.
+    /// `own:NAME`: a stored credential of the grant's owner.
     Own(String),
-    /// `stored:NAME`: kept by the gate, for all.
+    /// `stored:NAME`: a stored credential that all users share.
     Stored(String),
 }
 
-/// Keeps credentials under names.
+/// Stores credentials by name.
 pub trait CredentialStore: fmt::Debug + Send + Sync {
-    /// What a grant's calls are sent with.
+    /// The value of a credential for a grant's calls.
     fn value(
         &self,
         grant: &GrantId,
@@ -75,16 +75,16 @@ pub trait CredentialStore: fmt::Debug + Send + Sync {
     ) -> Result<StoredCredential<SecretValue>, SecretError>;
 }
 
-/// A credential that is kept.
+/// A credential from the credential store.
 #[derive(Clone, Debug)]
 pub struct StoredCredential<V = HeaderValue> {
     /// Marked sensitive.
     pub value: V,
-    /// 1, 2, 3, …
+    /// Counts from 1.
     pub version: u64,
 }
 
-/// Name and version of each kept credential that went along with a request.
+/// The name and version of each stored credential that was sent with a request.
 pub type SentCredentials = Vec<(String, u64)>;
 
 /// A header that is sent to a server with each request.
@@ -94,10 +94,10 @@ pub struct FixedHeader {
     value: Template,
 }
 
-/// Why a header's definition is refused.
+/// Why a header's definition is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
-    /// `exchange:` with nothing, or what no audience is named.
+    /// `exchange:` with an empty or invalid audience.
     #[error(
         "`exchange:` needs an audience of 1 to 128 characters without spaces, such as `api://shop`"
     )]
@@ -105,54 +105,47 @@ pub enum HeaderError {
     /// `cred:` with a path or nothing.
     #[error("`cred:{name}` is not a valid credential name; give the name without a path")]
     Credential {
-        /// What was given.
         name: String,
     },
-    /// A brace without its other, or with no reference in it.
+    /// An unmatched brace, or braces without a reference.
     #[error("each pair of braces must contain one reference, such as `{{stored:NAME}}`")]
     Braces,
-    /// `stored:` or `own:` with nothing, or what no credential is named.
+    /// `stored:` or `own:` with an empty or invalid name.
     #[error("`{name}` is not a valid credential name; use 1 to 64 letters, digits, `.`, `-`, `_`")]
     Stored {
-        /// What was given.
         name: String,
     },
     /// `env:` with nothing, `=` or NUL.
     #[error("`env:{name}` is not a valid environment variable name")]
     Environment {
-        /// What was given.
         name: String,
     },
-    /// A header of the client's that never goes on to a server.
+    /// A client header that is never forwarded to a server.
     #[error(
         "header `{name}` is reserved for use between clients and Tollbook, and is never forwarded"
     )]
     Kept {
-        /// The header.
         name: HeaderName,
     },
-    /// Not a header's name.
+    /// Not a valid header name.
     #[error("`{name}` is not a valid header name")]
     Name {
-        /// What was given.
         name: String,
     },
     /// A header that Tollbook or the protocol sets.
     #[error("header `{name}` is set by Tollbook itself; choose another one")]
     Ours {
-        /// The header.
         name: HeaderName,
     },
     /// A relative path: it would depend on where the node was started.
     #[error("`file:{}` is not an absolute path", path.display())]
     Relative {
-        /// What was given.
         path: PathBuf,
     },
     /// No colon in `Name: reference`.
     #[error("write a header as `Name: stored:NAME`, `Name: file:PATH` or `Name: env:VAR`")]
     Shape,
-    /// Most likely the secret itself. It is not repeated here.
+    /// Not a reference, so most likely the secret itself. The error does not include it.
     #[error(
         "give a reference instead of the value: `stored:NAME`, `own:NAME`, `file:PATH`, `env:VAR` \
          or `cred:NAME`; for a value that is not secret, use `text:VALUE`"
@@ -161,7 +154,8 @@ pub enum HeaderError {
 }
 
 impl Reference {
-    /// Reads `file:PATH`, `env:VAR` or `cred:NAME`. Does not look whether it exists.
+    /// Parses a reference such as `file:PATH` or `env:VAR`. Does not check whether its target
+    /// exists.
     pub fn parse(text: &str) -> Result<Self, HeaderError> {
         if let Some(path) = text.strip_prefix("file:") {
             let path = PathBuf::from(path);
@@ -209,7 +203,7 @@ impl Reference {
         Err(HeaderError::Unreferenced)
     }
 
-    /// What a kept credential is named; else nothing.
+    /// The name of a stored credential, and otherwise an empty string.
     pub fn name(&self) -> &str {
         match self {
             Self::Exchange(name) | Self::Own(name) | Self::Stored(name) => name,
@@ -217,7 +211,7 @@ impl Reference {
         }
     }
 
-    /// Whether the gate keeps it.
+    /// Whether the value comes from the gateway's credential store.
     pub const fn is_kept(&self) -> bool {
         match self {
             Self::Exchange(_) | Self::Own(_) | Self::Stored(_) => true,
@@ -225,7 +219,7 @@ impl Reference {
         }
     }
 
-    /// The file that holds it, where it is one that can be found.
+    /// The file that holds the value, if it is in a file whose path is known.
     pub fn path(&self) -> Option<PathBuf> {
         match self {
             Self::Credential(name) => {
@@ -252,7 +246,7 @@ impl fmt::Display for Reference {
 }
 
 impl FixedHeader {
-    /// A header from its name and its reference, as the log keeps them.
+    /// Builds a header from its name and its reference, as the replicated state stores them.
     pub fn new(name: &str, reference: &str) -> Result<Self, HeaderError> {
         let name =
             HeaderName::from_bytes(name.as_bytes()).map_err(|_invalid| HeaderError::Name {
@@ -273,12 +267,11 @@ impl FixedHeader {
         Self::new(name.trim(), reference.trim())
     }
 
-    /// The header's name.
     pub fn name(&self) -> &HeaderName {
         &self.name
     }
 
-    /// What its value is made of.
+    /// The template of the header's value.
     pub fn value(&self) -> &Template {
         &self.value
     }
@@ -288,16 +281,16 @@ impl FixedHeader {
 #[derive(Clone, Debug)]
 pub struct Secrets {
     clock: Clock,
-    /// The node's own directory, resolved: its keys are no server's credentials, whatever a
-    /// server's definition says.
+    /// The canonical path of the data directory. Its keys must never be sent as credentials,
+    /// whatever a server's definition says.
     private: PathBuf,
     files: Arc<Mutex<HashMap<PathBuf, CachedValue>>>,
     identities: Arc<certificates::ParsedIdentities>,
-    /// Of credentials that the gate itself keeps.
+    /// The gateway's credential store.
     keeper: Option<Arc<dyn CredentialStore>>,
 }
 
-/// What a file held.
+/// The cached contents of a file.
 #[derive(Clone, Debug)]
 struct CachedValue {
     value: SecretValue,
@@ -314,7 +307,7 @@ impl ProxyCredentials for (Secrets, Reference) {
 }
 
 impl Secrets {
-    /// Remembers nothing yet. Files below `private` are refused.
+    /// Starts with an empty cache. Files below `private` are rejected.
     pub fn new(clock: Clock, private: &Path) -> Self {
         let private = private
             .canonicalize()
@@ -328,14 +321,14 @@ impl Secrets {
         }
     }
 
-    /// The same, with credentials that somebody keeps.
+    /// Adds a credential store.
     #[must_use]
     pub fn kept_by(self, keeper: Arc<dyn CredentialStore>) -> Self {
         let keeper = Some(keeper);
         Self { keeper, ..self }
     }
 
-    /// A credential that is kept, as of now.
+    /// The current value of a stored credential.
     pub fn kept(
         &self,
         grant: &GrantId,
@@ -352,7 +345,7 @@ impl Secrets {
     /// added to `carried`, and all its secrets to `used`.
     ///
     /// # Panics
-    /// Never: parts of headers' values make one together.
+    /// Never, because a concatenation of valid header values is valid.
     pub async fn fill(
         &self,
         template: &Template,
@@ -426,8 +419,7 @@ impl Secrets {
         self.read(reference).await?.into_line(reference)
     }
 
-    /// A file is read on another thread: its disk may be slow, or far away, and all other calls
-    /// would wait with this one.
+    /// Reads files on another thread, because a slow or remote disk would block all other calls.
     async fn read(&self, reference: &Reference) -> Result<SecretValue, SecretError> {
         if let Reference::Environment(_) = reference {
             return self.value(reference);
@@ -446,7 +438,7 @@ impl Secrets {
         Err(SecretError::Unreadable { reference, source })
     }
 
-    /// The value of a file or a variable. Reads a small file now and then, and blocks meanwhile.
+    /// The value of a file or a variable. Blocks when it has to read the file.
     pub fn value(&self, reference: &Reference) -> Result<SecretValue, SecretError> {
         if let Some(path) = reference.path() {
             return self.file(&path, reference);
@@ -509,7 +501,7 @@ impl Secrets {
         Ok(value)
     }
 
-    /// What the file held a moment ago.
+    /// The cached contents of a file, unless they have expired.
     fn known(&self, path: &Path) -> Option<SecretValue> {
         let files = self.lock();
         let kept = files.get(path)?;

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 use crate::clock::{Clock, Moment};
 
-/// One connection's gate, seen from the socket's side and from the request's side.
+/// The send state of one connection, shared by its socket and its current request.
 #[derive(Debug)]
 pub(super) struct SendGuard {
     clock: Clock,
@@ -23,22 +23,22 @@ pub(super) struct SendGuard {
 
 #[derive(Debug)]
 enum GuardState {
-    /// No request. What TLS has to say for itself passes uncounted.
+    /// No request is pending. TLS's own messages pass and are not counted.
     Open,
-    /// A request is on its way to the socket. `watcher` is told of the first byte.
+    /// A request is about to be written. `watcher` is woken after its first write.
     Armed {
         admit: Moment,
         watcher: Option<Waker>,
     },
-    /// The first write is in the kernel's hands: neither sent nor unsent can be said.
+    /// The first write is in progress, so it is not known yet whether a byte was sent.
     Writing {
         admit: Moment,
         watcher: Option<Waker>,
     },
-    /// The first byte is gone.
+    /// The first byte was sent.
     Begun,
-    /// No byte is gone, and none passes any more, not even at the connection's shutdown: below TLS
-    /// the request may lie encrypted in a buffer that the shutdown would flush.
+    /// No byte was sent, and none will be, not even at shutdown: TLS may hold the encrypted request
+    /// in a buffer that the shutdown would flush.
     Refused,
 }
 
@@ -50,7 +50,7 @@ impl SendGuard {
         })
     }
 
-    /// From now on the next byte is the request's first, and passes only before `admit`.
+    /// Treats the next byte as a request's first, which may be written only before `admit`.
     pub(super) fn arm(&self, admit: Moment) {
         let mut state = self.lock();
         assert!(matches!(*state, GuardState::Open), "one request at a time");
@@ -60,7 +60,7 @@ impl SendGuard {
         };
     }
 
-    /// The request and its response are done. A refused gate stays refused.
+    /// Resets the guard after a complete response. A guard in `Refused` stays there.
     pub(super) fn disarm(&self) {
         let mut state = self.lock();
         if matches!(*state, GuardState::Begun) {
@@ -68,7 +68,7 @@ impl SendGuard {
         }
     }
 
-    /// Ready when the first byte is gone, or when none will be.
+    /// Ready when the first byte was sent, or when none will be.
     pub(super) fn poll_decided(&self, cx: &Context<'_>) -> Poll<()> {
         match &mut *self.lock() {
             GuardState::Armed { watcher, .. } | GuardState::Writing { watcher, .. } => {
@@ -79,8 +79,8 @@ impl SendGuard {
         }
     }
 
-    /// Shuts the gate unless the first byte is gone. Waits only for a write that is just in the
-    /// kernel's hands. [`Shut::Unsent`] is certain, and for good.
+    /// Blocks further writes unless the first byte was sent. Waits only for a write in progress.
+    /// [`Shut::Unsent`] is certain and permanent.
     pub(super) fn poll_shut(&self, cx: &Context<'_>) -> Poll<Shut> {
         let mut state = self.lock();
         match &mut *state {
@@ -96,8 +96,8 @@ impl SendGuard {
         }
     }
 
-    /// Asked before each write. The first one of a request passes only before the deadline, and
-    /// only while `standing` finds that the server still listens.
+    /// Called before each write. A request's first write is allowed only before the deadline, and
+    /// only if `standing` reports that the connection is still usable.
     fn admit_write(&self, standing: impl FnOnce() -> bool) -> io::Result<()> {
         let mut state = self.lock();
         match &mut *state {
@@ -121,12 +121,12 @@ impl SendGuard {
         }
     }
 
-    /// Told after each write what came of it.
+    /// Called after each write with its result.
     fn note_write(&self, result: &Poll<io::Result<usize>>) {
         let mut state = self.lock();
         if let GuardState::Writing { admit, watcher } = &mut *state {
             let (admit, mut watcher) = (*admit, watcher.take());
-            // An error or a full buffer took nothing: the kernel says how much it took.
+            // After an error or with a full buffer, the kernel has accepted no byte.
             *state = match result {
                 Poll::Ready(Ok(taken)) if *taken > 0 => GuardState::Begun,
                 Poll::Ready(Ok(_) | Err(_)) | Poll::Pending => GuardState::Armed {
@@ -144,12 +144,12 @@ impl SendGuard {
     }
 }
 
-/// What shutting a gate found.
+/// The result of shutting a guard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shut {
-    /// The first byte is gone.
+    /// The first byte was sent.
     Sent,
-    /// No byte is gone, and none will be.
+    /// No byte was sent, and none will be.
     Unsent,
 }
 
@@ -159,12 +159,12 @@ fn wake(watcher: &mut Option<Waker>) {
     }
 }
 
-/// A socket behind its gate.
+/// A socket whose writes go through a `SendGuard`.
 #[derive(Debug)]
 pub(super) struct Gated {
     socket: TcpStream,
     gate: Arc<SendGuard>,
-    /// Until the first request the server may have spoken: TLS sends tickets with its handshake.
+    /// Unread data is allowed before the first request, because TLS servers send session tickets.
     may_have_spoken: bool,
 }
 
@@ -187,9 +187,9 @@ impl Gated {
     }
 }
 
-/// Whether the server has neither closed nor spoken unasked, as the kernel knows it now. tokio
-/// learns it a turn of its loop later: a request written in between would be lost and count as one
-/// that may have run, or take for its reply what the server said before it.
+/// Asks the kernel whether the server has neither closed the connection nor sent unsolicited data.
+/// tokio notices one turn of its loop later. A request written in between would be lost but count
+/// as possibly run, or would take the server's earlier data for its response.
 fn is_standing(socket: &TcpStream, may_have_spoken: bool) -> bool {
     let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
     match recv(socket, &mut [0_u8; 1], flags) {

@@ -34,10 +34,10 @@ pub use self::settings::{ProgramMode, Programs};
 pub use self::transport::one_line;
 use crate::secret::{HeaderError, SecretError, Template};
 
-/// What an administrator made a server of.
+/// An administrator's definition of a stdio server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Program {
-    /// The program and its arguments; never empty.
+    /// The executable and its arguments. Never empty.
     command: Vec<String>,
     environment: Vec<(String, Template)>,
     writes: Vec<PathBuf>,
@@ -45,7 +45,7 @@ pub struct Program {
 
 type Allows = dyn Fn(&str) -> bool + Send + Sync;
 
-/// Whether a server may ask this of its client. What a policy says of it is decided elsewhere.
+/// Decides which requests a server may make of its client. The caller supplies the policy's rules.
 #[derive(Clone)]
 pub struct MayAsk(Option<Arc<Allows>>);
 
@@ -56,12 +56,12 @@ impl std::fmt::Debug for MayAsk {
 }
 
 impl MayAsk {
-    /// By method.
+    /// Decides by the request's method.
     pub fn by(allows: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(allows)))
     }
 
-    /// No request of a server is let through.
+    /// Allows no server requests.
     pub fn nothing() -> Self {
         Self(None)
     }
@@ -71,86 +71,80 @@ impl MayAsk {
     }
 }
 
-/// For whom a process runs. Nobody else's messages reach it.
+/// The grant and server that a process runs for. No other owner's messages reach it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProcessOwner {
-    /// Whose it is.
     pub grant: GrantId,
-    /// Of which server.
     pub server: ServerId,
-    /// A changed definition is another program.
+    /// The revision of the server's definition. A changed definition needs a new process.
     pub revision: u64,
 }
 
-/// Why a definition is refused.
+/// Why a stdio server's definition is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProgramError {
-    /// A reference to a credential.
+    /// A variable's reference to a credential is invalid.
     #[error("environment variable `{name}` cannot be used")]
     Credential {
-        /// Which variable.
         name: String,
-        /// Why not.
         source: HeaderError,
     },
-    /// A folder that may be written to.
+    /// A writable folder is not an absolute path.
     #[error("`{}` is not an absolute path", path.display())]
     Folder {
-        /// What was given.
         path: PathBuf,
     },
-    /// Nothing to run.
+    /// The command is empty.
     #[error("no command was given; put it after `--`")]
     Nothing,
-    /// A NUL somewhere.
+    /// The command or a path contains a NUL byte.
     #[error("the command contains a NUL byte")]
     Nul,
-    /// Not a variable's name.
+    /// Not a valid variable name.
     #[error("`{name}` is not a valid environment variable name")]
     Variable {
-        /// What was given.
         name: String,
     },
 }
 
-/// Why a program takes no message.
+/// Why a stdio server cannot accept a message.
 #[derive(Debug, thiserror::Error)]
 pub enum ProgramFailure {
-    /// A credential that it needs.
+    /// A credential that the server needs is not available.
     #[error("a credential for the stdio server is missing")]
     Credential(#[source] SecretError),
-    /// It ended again and again before it answered anything.
+    /// The server has repeatedly exited before it responded to anything.
     #[error(
         "the stdio server exited before responding (failed starts: {times}); retrying in {} s",
         left.as_secs()
     )]
     Fails {
-        /// In a row.
+        /// The number of consecutive failures.
         times: u32,
-        /// Until then.
+        /// The time until the next attempt.
         left: Duration,
     },
-    /// As many run as may.
+    /// The process limit is reached.
     #[error("all stdio server processes are busy (the limit is {processes})")]
     Full {
         /// `[stdio] processes`.
         processes: usize,
     },
-    /// The configuration allows none.
+    /// The node's configuration disables stdio servers.
     #[error("stdio servers are disabled on this node; see `[stdio] mode`")]
     Off,
-    /// The system does not start it.
+    /// The operating system failed to start the process.
     #[error("cannot start the stdio server")]
     Start(#[source] std::io::Error),
 }
 
 impl Program {
-    /// Variables, and what their values are made of.
+    /// The environment variables and the templates of their values.
     pub(crate) fn environment(&self) -> &[(String, Template)] {
         &self.environment
     }
 
-    /// Reads a definition, as the book has it.
+    /// Validates a definition as it is stored.
     pub(crate) fn new(
         command: &[String],
         environment: &[(String, String)],

@@ -16,45 +16,45 @@ use tollbook_state::command::GrantId;
 use crate::secret::{Reference, SecretError, SecretValue, Secrets, SentCredentials};
 use crate::tls::{ClientIdentity, PrivateCa};
 
-/// Bytes of a server's URL.
+/// The size limit for a server's URL.
 const URL_BYTES_MAX: usize = 2048;
-/// Bytes of an address that a server names, to be shown.
+/// The size limit for a redirect's URL that is shown.
 const SHOWN_BYTES_MAX: usize = 256;
 
 /// A server's address. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Target {
     origin: Arc<Origin>,
-    /// As it is shown: with references in the place of what is secret.
+    /// The displayable path and query, with references in place of secrets.
     path: PathAndQuery,
-    /// Credentials in path and query.
+    /// The credentials that the path and query refer to.
     references: Arc<[Reference]>,
-    /// With their values, for one request.
+    /// The path and query with the credentials' values, for one request.
     sent: Option<PathAndQuery>,
     host_header: HeaderValue,
     /// The stored credential with the client certificate.
     certificate: Option<Arc<Reference>>,
 }
 
-/// What connections are shared by.
+/// The key by which connections are pooled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Origin {
     pub(super) host: Host<String>,
     pub(super) port: u16,
     pub(super) tls: bool,
-    /// Networks that the address must be in; none: any. Servers that differ in them share no
-    /// connection.
+    /// The networks that the address must be in, or empty for any. Servers with different networks
+    /// share no connection.
     pub(super) networks: Vec<IpNet>,
-    /// In place of that, the address must be a public one or in `networks`.
+    /// If set, the address must instead be either public or in `networks`.
     pub(super) public: bool,
-    /// The only CAs that are trusted for it; none: those of the pool.
+    /// The only CAs that are trusted for this origin. `None` uses those of the pool.
     pub(super) ca: Option<PrivateCa>,
     /// The client certificate to present.
     pub(super) identity: Option<ClientIdentity>,
 }
 
 impl Origin {
-    /// Whether the address is this machine's, as the URL says it.
+    /// Whether the URL names a loopback host, without resolving it.
     pub(super) fn is_loopback(&self) -> bool {
         match &self.host {
             Host::Domain(name) => name == "localhost",
@@ -64,7 +64,7 @@ impl Origin {
     }
 }
 
-/// Why a URL is no server's.
+/// Why a server's URL is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TargetError {
     /// A space, control character or backslash: URL readers disagree on what they mean.
@@ -79,7 +79,7 @@ pub enum TargetError {
     /// Port 0.
     #[error("port 0 is not valid; use the port that the server listens on")]
     Port,
-    /// A brace in path or query that holds no credential's name.
+    /// Braces in the path or query that do not contain a valid credential reference.
     #[error(
         "braces in the URL must contain the name of a stored credential, such as `{{stored:NAME}}`"
     )]
@@ -87,10 +87,8 @@ pub enum TargetError {
     /// Not `http://` or `https://`.
     #[error("the URL must start with `https://` or `http://`")]
     Scheme,
-    /// Too long.
     #[error("the URL is {bytes} bytes long; the limit is {URL_BYTES_MAX}")]
     TooLong {
-        /// Its length.
         bytes: usize,
     },
     /// Not a URL.
@@ -111,7 +109,7 @@ impl Target {
             .iter()
             .find_map(|scheme| strip_prefix_ignoring_case(text, scheme))
             .ok_or(TargetError::Scheme)?;
-        // `Url` repairs these silently, and other readers repair them otherwise.
+        // `Url` repairs these silently, and other parsers repair them differently.
         let odd = |c: &char| c.is_control() || c.is_whitespace() || *c == '\\';
         if let Some(character) = text.chars().find(odd) {
             return Err(TargetError::Character { character });
@@ -134,12 +132,12 @@ impl Target {
         })
     }
 
-    /// Credentials in path and query.
+    /// The credentials that the path and query refer to.
     pub fn references(&self) -> &[Reference] {
         &self.references
     }
 
-    /// The address for a call of this grant, with the credentials that stand in it.
+    /// The target for a call of this grant, with its credentials filled in.
     pub fn filled(
         &self,
         secrets: &Secrets,
@@ -161,14 +159,15 @@ impl Target {
         let Some(last) = self.references().last() else {
             return Ok(target);
         };
-        // What is percent-encoded is a path, unless it is longer than any.
+        // Percent-encoded values always give a valid path, unless it is too long.
         let filled = target.with_values(&values).map(Cow::Owned);
         filled.ok_or_else(|| SecretError::TooLong {
             reference: last.clone(),
         })
     }
 
-    /// With the credentials' values, percent-encoded, for one request. None: no URL comes of it.
+    /// Substitutes the credentials' percent-encoded values. `None` if the result is not a valid
+    /// URL.
     fn with_values(&self, values: &[HeaderValue]) -> Option<Self> {
         let mut path = Zeroizing::new(self.path.as_str().to_owned());
         for (reference, value) in self.references.iter().zip(values) {
@@ -222,7 +221,7 @@ impl Target {
         })
     }
 
-    /// The same, to be reached in these networks only.
+    /// A copy that may connect only to addresses in these networks.
     pub fn within(&self, networks: Vec<IpNet>) -> Self {
         let origin = Origin {
             networks,
@@ -234,29 +233,29 @@ impl Target {
         }
     }
 
-    /// The same, to be reached at a public address or in these networks: for an address that
-    /// somebody outside has named.
+    /// A copy that may connect only to public addresses or these networks. Use it for a URL from an
+    /// untrusted source.
     pub fn public_or_within(&self, networks: Vec<IpNet>) -> Self {
         let mut target = self.within(networks);
         Arc::make_mut(&mut target.origin).public = true;
         target
     }
 
-    /// The same, with a certificate that only `ca` may have issued.
+    /// Trusts only certificates that `ca` has issued.
     #[must_use]
     pub fn issued_by(mut self, ca: Option<PrivateCa>) -> Self {
         Arc::make_mut(&mut self.origin).ca = ca;
         self
     }
 
-    /// The same, with this client certificate.
+    /// Sets the client certificate.
     #[must_use]
     pub fn presenting(mut self, identity: Option<ClientIdentity>) -> Self {
         Arc::make_mut(&mut self.origin).identity = identity;
         self
     }
 
-    /// The same, with the client certificate that [`Self::filled`] finds in this credential.
+    /// Sets the stored credential from which [`Self::filled`] takes the client certificate.
     #[must_use]
     pub fn presenting_stored(mut self, reference: Option<Reference>) -> Self {
         self.certificate = reference.map(Arc::new);
@@ -268,8 +267,8 @@ impl Target {
         self.certificate.as_deref()
     }
 
-    /// The same, with the private CA and the client certificate of `server` if both have the same
-    /// host and port.
+    /// Copies the private CA and the client certificate of `server`, if both have the same host and
+    /// port.
     #[must_use]
     pub fn with_ca_of(self, server: &Self) -> Self {
         let (own, other) = (&self.origin, &server.origin);
@@ -286,7 +285,7 @@ impl Target {
         self.origin.is_loopback()
     }
 
-    /// Another path of the same server, as a page of it may name one; none: it is elsewhere.
+    /// Resolves a URL reference against this target. `None` if the result has another origin.
     pub fn beside(&self, reference: &str) -> Option<Self> {
         let scheme = if self.origin.tls { "https" } else { "http" };
         let host = self.host_header.to_str().ok()?;
@@ -296,10 +295,10 @@ impl Target {
         (beside.origin == self.origin).then_some(beside)
     }
 
-    /// Where a redirect of this server leads, safe to show and to put into a command: without what
-    /// may be secret, and of characters that neither a terminal nor a shell reads.
+    /// The target of a redirect, safe to show and to paste into a command. It has nothing that may
+    /// be secret, and no characters that a terminal or shell interprets.
     pub fn redirected(&self, location: &str) -> Option<String> {
-        // It may repeat a credential.
+        // The location may contain a credential.
         if !self.references.is_empty() {
             return None;
         }
@@ -323,7 +322,7 @@ impl Target {
         self.origin.host.to_string()
     }
 
-    /// The port, named or the scheme's own.
+    /// The explicit port, or the scheme's default.
     pub fn port(&self) -> u16 {
         self.origin.port
     }
@@ -382,7 +381,7 @@ fn references(url: &str) -> Result<Vec<Reference>, TargetError> {
     Ok(found)
 }
 
-/// A reference as it stands in a query, and in a path.
+/// The two spellings of a reference: in a query, and in a path.
 fn spelt(reference: &Reference) -> [String; 2] {
     let scheme = if matches!(reference, Reference::Own(_)) {
         "own"

@@ -18,22 +18,22 @@ const CIPHER: u8 = 1;
 const HEADER_BYTES: usize = 6;
 const NONCE_BYTES: usize = 24;
 const LENGTH_BYTES: usize = 4;
-/// Lengths of values are told no more exactly than this.
+/// Values are padded to a multiple of this, to hide their exact length.
 const PADDED_TO: usize = 64;
-/// Bytes of one credential.
+/// The size limit for one credential.
 pub const VALUE_BYTES_MAX: usize = 16 << 10;
 const OF_VALUE: &[u8] = b"tollbook value 1";
 const OF_DATA_KEY: &[u8] = b"tollbook data key 1";
 
-/// Seals values.
+/// A key that encrypts values.
 #[derive(Clone)]
 pub struct DataKey {
-    /// 1, 2, 3, …
+    /// Counts from 1.
     pub number: u32,
     key: Zeroizing<[u8; 32]>,
 }
 
-/// Wraps data keys.
+/// A key-encryption key, which wraps data keys.
 #[derive(Clone)]
 pub struct WrappingKey {
     /// Safe to show.
@@ -41,35 +41,33 @@ pub struct WrappingKey {
     key: Zeroizing<[u8; 32]>,
 }
 
-/// Where a value belongs.
+/// The context to which an encrypted value is bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealContext {
-    /// The vault.
     pub vault: VaultId,
-    /// The credential in it.
     pub credential: CredentialId,
-    /// Which of its values.
+    /// The version of the credential's value.
     pub version: u64,
 }
 
-/// Why something is not sealed or opened.
+/// Why a value cannot be encrypted or decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VaultError {
-    /// Another key sealed it, or it belongs elsewhere, or it was changed.
+    /// The value was encrypted with another key or for another context, or was modified.
     #[error(
         "cannot decrypt the value: it is damaged, or was encrypted with another key or for \
          another purpose"
     )]
     Closed,
-    /// Of a newer program.
+    /// The value is in the format of a newer version.
     #[error(
         "the value is encrypted in a format that this version does not support; use a newer version"
     )]
     Newer,
-    /// The system's random source has nothing to give.
+    /// The system's random source is unavailable.
     #[error("the system cannot provide random bytes")]
     Random,
-    /// More than any value may have.
+    /// The value exceeds the size limit.
     #[error("a value to encrypt must not be larger than {TOKENS_BYTES} bytes")]
     TooLong,
 }
@@ -87,28 +85,28 @@ impl std::fmt::Debug for WrappingKey {
 }
 
 impl DataKey {
-    /// Draws one.
+    /// Generates a random key.
     pub fn generate(number: u32) -> Result<Self, VaultError> {
         let mut key = Zeroizing::new([0; 32]);
         getrandom::fill(&mut *key).map_err(|_| VaultError::Random)?;
         Ok(Self { number, key })
     }
 
-    /// One that somebody else kept. None: these are no bytes of a key.
+    /// Imports a key that was stored elsewhere. `None` if `bytes` has the wrong length.
     #[must_use]
     pub fn given(number: u32, bytes: &[u8]) -> Option<Self> {
         let key = Zeroizing::new(bytes.try_into().ok()?);
         Some(Self { number, key })
     }
 
-    /// For somebody who keeps it elsewhere.
+    /// The raw key, for storing it elsewhere.
     #[must_use]
     pub fn bytes(&self) -> &[u8; 32] {
         &self.key
     }
 
-    /// Seals a value for its place. Only OAuth tokens may be longer than `VALUE_BYTES_MAX`, which
-    /// the state sees to.
+    /// Encrypts a value for its context. Only OAuth tokens may be longer than `VALUE_BYTES_MAX`,
+    /// which the state machine enforces.
     pub fn seal(&self, place: &SealContext, value: &[u8]) -> Result<Vec<u8>, VaultError> {
         if value.len() > TOKENS_BYTES {
             return Err(VaultError::TooLong);
@@ -116,7 +114,7 @@ impl DataKey {
         seal((self.number, &self.key), &place.named(), value)
     }
 
-    /// Opens the value of a place.
+    /// Decrypts a value that was encrypted for this context.
     pub fn open(
         &self,
         place: &SealContext,
@@ -125,7 +123,8 @@ impl DataKey {
         open(&self.key, &place.named(), sealed).map(|(_, value)| value)
     }
 
-    /// Proves who has the key that it has it, and nothing else: a hash of `nonce` under it.
+    /// A keyed hash of `nonce`. It proves possession of the key to another holder, and reveals
+    /// nothing.
     #[must_use]
     pub fn prove(&self, nonce: &[u8; 32]) -> [u8; 32] {
         *blake3::keyed_hash(&self.key, nonce).as_bytes()
@@ -139,12 +138,11 @@ impl WrappingKey {
         Self { id, key }
     }
 
-    /// Wraps a data key.
     pub fn wrap(&self, vault: &VaultId, key: &DataKey) -> Result<Vec<u8>, VaultError> {
         seal((key.number, &self.key), &self.named(vault), &*key.key)
     }
 
-    /// Unwraps it.
+    /// Decrypts a wrapped data key.
     pub fn unwrap(&self, vault: &VaultId, wrapped: &[u8]) -> Result<DataKey, VaultError> {
         let (number, bytes) = open(&self.key, &self.named(vault), wrapped)?;
         DataKey::given(number, &bytes).ok_or(VaultError::Closed)
@@ -158,7 +156,7 @@ impl WrappingKey {
     }
 }
 
-/// What is authenticated beside the bytes: the header stands between the two.
+/// The associated data of a ciphertext. The header goes between its two parts.
 struct AssociatedData {
     before: Vec<u8>,
     after: Vec<u8>,
@@ -211,7 +209,7 @@ fn seal(
     Ok(sealed)
 }
 
-/// Also the number of the data key that stands before it.
+/// Decrypts a value, and also returns the data key's number from its header.
 fn open(
     key: &[u8; 32],
     named: &AssociatedData,

@@ -23,7 +23,7 @@ enum Decompressor {
     Raw(DeflateDecoder<Vec<u8>>),
 }
 
-/// The response without `gzip` or `deflate`. Any other encoding stays, with its header.
+/// Decodes a `gzip` or `deflate` response. Any other encoding stays, with its header.
 pub(super) fn decompressed(mut response: Response<ReplyBody>) -> Response<ReplyBody> {
     let mut named = response.headers().get_all(CONTENT_ENCODING).iter();
     let (Some(encoding), None) = (named.next(), named.next()) else {
@@ -87,7 +87,7 @@ mod tests {
 
     use super::*;
 
-    /// What each step makes of chunks of this size.
+    /// The output of each step, for input chunks of this size.
     fn steps(is_gzip: bool, packed: &[u8], size: usize) -> io::Result<Vec<Bytes>> {
         let (mut filter, mut made) = (Decompressor::Waiting { is_gzip }, Vec::new());
         for chunk in packed.chunks(size) {

@@ -12,19 +12,19 @@ use crate::Broken;
 
 /// Changes a body, chunk by chunk.
 pub(crate) trait BodyFilter: Send + Sync {
-    /// Takes some or all of `input`, and returns what that makes. `is_last`: nothing follows
-    /// `input`, so the step that empties it must return all that is left.
+    /// Consumes some or all of `input`, and returns the output. If `is_last` is set, nothing
+    /// follows `input`, so the step that empties it must return all remaining output.
     fn step(&mut self, input: &mut Bytes, is_last: bool) -> io::Result<Bytes>;
 }
 
-/// A body behind its filter.
+/// A body with its filter.
 pub(super) struct FilteredBody {
     pub(super) inner: ReplyBody,
     filter: Box<dyn BodyFilter>,
-    /// What the filter has not taken yet.
+    /// The input that the filter has not consumed yet.
     input: Bytes,
     is_last: bool,
-    /// The filter has more to do with its input. Other tasks run first.
+    /// The filter has input left, so yield to other tasks before the next step.
     yields: bool,
 }
 

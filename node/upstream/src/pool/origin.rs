@@ -11,8 +11,8 @@ use super::{Connection, PoolLimits, PoolShared};
 use crate::clock::{Clock, Moment};
 use crate::{ConnectFailure, NotSent, within};
 
-/// Failures in a row after which a server is left alone, for how long at first, and at most. Each
-/// further failure doubles it.
+/// The consecutive failures after which connections back off, with the first and the longest pause.
+/// Each further failure doubles the pause.
 const FAILURES_BEFORE_REST: u32 = 5;
 const RECONNECT_PAUSE_FIRST: Duration = Duration::from_millis(500);
 const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(15);
@@ -31,8 +31,8 @@ pub(super) struct OriginPool {
     health: Mutex<Reachability>,
 }
 
-/// How often in a row the server was not reached. One that never is must not cost each call the
-/// time of a try.
+/// Counts consecutive connection failures, so that an unreachable server does not cost every call a
+/// connection attempt.
 #[derive(Debug, Default)]
 struct Reachability {
     failures: u32,
@@ -60,7 +60,8 @@ impl OriginPool {
         self.idle.lock()
     }
 
-    /// Refuses while the server is left alone. The first after that tries for all, `connect` long.
+    /// Fails during a backoff. The first caller after it probes the server, while the others keep
+    /// failing for up to `connect`.
     pub(super) fn check_health(&self, connect: Duration) -> Result<(), NotSent> {
         let mut health = self.health.lock();
         let now = self.clock.moment();
@@ -132,8 +133,8 @@ impl OriginPool {
             if idle.connection.sender.is_ready() {
                 return Some(idle.connection);
             }
-            // Just returned, and its driver has a last step to go. One that answered before it
-            // had read its request may never come so far.
+            // The connection was just returned, and its driver has a last step to go. If the server
+            // responded before it had read the whole request, it may never become ready.
             let wait = now.after(READY_WAIT).min(admit);
             if let Ok(Ok(())) = within(self.clock, wait, idle.connection.sender.ready()).await {
                 return Some(idle.connection);

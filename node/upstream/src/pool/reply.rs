@@ -15,24 +15,24 @@ use super::filter::{BodyFilter, FilteredBody};
 use crate::clock::{Clock, Moment};
 use crate::{Broken, within};
 
-/// Memory set aside for a body before its first byte, at most.
+/// The most memory that is preallocated for a body.
 const FIRST_BYTES_MAX: u64 = 64 << 10;
-/// What is read of a body that nobody wants any more, and for how long: most end at once, and their
-/// connection is kept.
+/// How much of an unwanted body is drained, and for how long. Most bodies end at once, and their
+/// connection can then be reused.
 const REST_BYTES_MAX: usize = 256 << 10;
 const BODY_DRAINED_WITHIN: Duration = Duration::from_secs(1);
 
-/// What a program or a kept stream says, as the body of a reply.
+/// The messages of a stdio server or an HTTP+SSE stream, as a response body.
 pub(crate) trait Messages: std::fmt::Debug + Send + Sync {
-    /// The next bytes of the body; none: it has ended, perhaps without its answer.
+    /// The next bytes of the body. `None` if it has ended, possibly without the JSON-RPC response.
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>>;
 
     /// Whether nothing more can come.
     fn is_done(&self) -> bool;
 }
 
-/// The body as the server sends it. Dropped before its end, it closes the connection, or tells the
-/// program that nobody waits.
+/// The body of an upstream response. Dropping it before its end closes the connection, or cancels
+/// the request at a stdio server.
 #[derive(Debug)]
 pub struct ReplyBody {
     source: BodySource,
@@ -67,13 +67,13 @@ impl ReplyBody {
         body
     }
 
-    /// What a program writes.
+    /// A body made of a stdio server's messages.
     pub(crate) fn of_program(messages: impl Messages + 'static, clock: Clock) -> Self {
         let source = BodySource::Program(Box::new(messages));
         Self { source, clock }
     }
 
-    /// The same body, as a filter changes it.
+    /// Applies a filter to this body.
     pub(crate) fn filtered(self, filter: impl BodyFilter + 'static) -> Self {
         let clock = self.clock;
         let source = BodySource::Filtered(Box::new(FilteredBody::new(self, filter)));
@@ -101,7 +101,7 @@ impl ReplyBody {
                     let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
                     return Err(Broken::TooLarge { limit, bytes });
                 }
-                // A small reply comes in one piece: no copy.
+                // A small response arrives in one chunk, which needs no copy.
                 if whole.is_empty() && self.is_end_stream() {
                     return Ok(data);
                 }
@@ -117,7 +117,7 @@ impl ReplyBody {
             .unwrap_or(Err(Broken::TimedOut))
     }
 
-    /// Reads what is left in the background, for a moment, so that its connection can be kept.
+    /// Briefly drains the rest of the body in the background, so that its connection can be reused.
     pub fn read_on(mut self, tasks: &TaskTracker) {
         if let BodySource::Filtered(filtered) = self.source {
             return filtered.inner.read_on(tasks);
@@ -137,7 +137,7 @@ impl ReplyBody {
                     }
                 }
             };
-            // Dropped before its end it closes the connection.
+            // If the body has not ended by then, dropping it closes the connection.
             let ended = within(clock, clock.moment().after(BODY_DRAINED_WITHIN), rest).await;
             ended.unwrap_or_default();
         });
@@ -193,7 +193,7 @@ impl Body for ReplyBody {
                 Poll::Ready(Some(Ok(frame)))
             }
             Poll::Ready(Some(Err(error))) => {
-                // The end of this connection: it is closed by dropping it.
+                // The connection is unusable. Dropping the lease closes it.
                 *lease = None;
                 Poll::Ready(Some(Err(Broken::from(error))))
             }

@@ -6,80 +6,68 @@ use super::{Reference, SECRET_BYTES_MAX};
 use crate::tls::TlsFileFault;
 use crate::vault::VaultError;
 
-/// Why a value could not be had.
+/// Why a secret's value is not available.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// The stored credential of this name is used as a client certificate, and is none.
+    /// The stored credential of this name is used as a client certificate, but is not one.
     #[error("stored:{0} must hold a client certificate and its key in PEM, but {1}")]
     Certificate(String, TlsFileFault),
-    /// Empty, once the line's end is taken off.
+    /// The value is empty after trimming.
     #[error("{reference} is empty")]
     Empty {
-        /// Where it should stand.
         reference: Reference,
     },
-    /// The keeper has no such credential.
+    /// The credential store has no such credential.
     #[error("{reference} is missing; store it with `tollbook credential set`")]
     Missing {
-        /// What was asked for.
         reference: Reference,
     },
-    /// Kept, and this node cannot open it.
+    /// The credential is stored, but this node cannot decrypt it.
     #[error("{reference} cannot be decrypted on this node; see `tollbook seal status`")]
     Sealed {
-        /// What was asked for.
         reference: Reference,
-        /// Why.
         source: VaultError,
     },
     /// No such variable.
     #[error("{reference} is not set")]
     NotSet {
-        /// Where it should stand.
         reference: Reference,
     },
-    /// Any user of the machine can read it.
+    /// Every user of the machine can read the file.
     #[error(
         "{reference} can be read by every user of this machine; run `chmod o-rwx` on it, or give \
          its Kubernetes volume `defaultMode: 0440`"
     )]
     Open {
-        /// The file.
         reference: Reference,
     },
-    /// A file of the node's own: a key, a token, the log.
+    /// The file belongs to the node itself, such as a key, a token or a log.
     #[error("{reference} is inside the node's data directory; store credentials elsewhere")]
     Private {
-        /// The file.
         reference: Reference,
     },
-    /// Several lines, where only one can stand.
+    /// The value has several lines where only one is allowed.
     #[error(
         "{reference} contains a line break; headers, URLs and client secrets must be a single \
          line, and only a stdio server's `--env` accepts several"
     )]
     SeveralLines {
-        /// Where it stands.
         reference: Reference,
     },
-    /// More than a header's value.
+    /// The value is too large for a header.
     #[error("{reference} is larger than {SECRET_BYTES_MAX} bytes")]
     TooLong {
-        /// Where it stands.
         reference: Reference,
     },
-    /// Control characters or invisible ones inside.
+    /// The value contains control characters or invisible characters.
     #[error("{reference} contains a control character or an invisible character; remove it")]
     Unprintable {
-        /// Where it stands.
         reference: Reference,
     },
     /// The file cannot be read.
     #[error("{reference} cannot be read")]
     Unreadable {
-        /// The file.
         reference: Reference,
-        /// Why.
         source: io::Error,
     },
 }

@@ -5,22 +5,22 @@ use http::header::HeaderValue;
 
 use super::{HeaderError, Reference};
 
-/// See the module.
+/// A value made of plain text and references to secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template(Vec<TemplatePart>);
 
-/// A part of it.
+/// One part of a template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TemplatePart {
-    /// What stands elsewhere.
+    /// A reference to a secret.
     From(Reference),
-    /// As it is: no secret.
+    /// Literal text, which is not secret.
     Text(HeaderValue),
 }
 
 impl Template {
-    /// Reads `stored:NAME`, `text:VALUE`, `Bearer {stored:NAME}`. Text without a reference is
-    /// refused: it is most likely a secret.
+    /// Parses `stored:NAME`, `text:VALUE` or `Bearer {stored:NAME}`. Text without a reference is
+    /// rejected, because it is most likely a secret.
     pub fn parse(text: &str) -> Result<Self, HeaderError> {
         match Reference::parse(text) {
             Ok(reference) => return Ok(Self(vec![TemplatePart::From(reference)])),
@@ -42,7 +42,7 @@ impl Template {
                 parts.push(TemplatePart::Text(shown(before)?));
             }
             let reference = Reference::parse(reference).map_err(|wrong| {
-                // Not repeated: it may be what stands in a secret.
+                // Do not echo the text, which may be part of a secret.
                 let is_unread = matches!(wrong, HeaderError::Unreferenced);
                 if is_unread {
                     HeaderError::Braces
@@ -59,12 +59,11 @@ impl Template {
         Ok(Self(parts))
     }
 
-    /// In their order.
     pub fn parts(&self) -> &[TemplatePart] {
         &self.0
     }
 
-    /// What it needs of elsewhere.
+    /// The secrets that the template refers to.
     pub fn references(&self) -> impl Iterator<Item = &Reference> {
         self.0.iter().filter_map(|part| match part {
             TemplatePart::From(reference) => Some(reference),
@@ -72,12 +71,12 @@ impl Template {
         })
     }
 
-    /// Whether it is one part alone.
+    /// Whether the template has exactly one part.
     pub(super) fn is_whole(&self) -> bool {
         self.0.len() == 1
     }
 
-    /// Whether programs from before credentials were kept can read it.
+    /// Whether versions that predate the credential store can read this template.
     pub fn is_old(&self) -> bool {
         match self.0.as_slice() {
             [TemplatePart::From(reference)] => !reference.is_kept(),

@@ -14,7 +14,7 @@ fn put(path: &Path, bytes: &[u8], mode: u32) {
         .expect("permitted");
 }
 
-/// As if the moment in which a file is believed had passed.
+/// Expires the cache entry of a file.
 fn forget(secrets: &Secrets, path: &Path) {
     let now = secrets.clock.moment();
     secrets.lock().get_mut(path).expect("kept").believed_until = now;

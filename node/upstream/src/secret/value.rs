@@ -51,7 +51,6 @@ impl SecretValue {
         })
     }
 
-    /// The value itself.
     pub fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Line(line) => line.as_bytes(),
@@ -59,7 +58,7 @@ impl SecretValue {
         }
     }
 
-    /// The value for a header, a URL or a client secret, where a line break cannot stand.
+    /// The value for a header, a URL or a client secret, where a line break is not allowed.
     pub fn into_line(self, reference: &Reference) -> Result<HeaderValue, SecretError> {
         match self {
             Self::Line(line) => Ok(line),
@@ -89,7 +88,7 @@ impl fmt::Debug for SecretValue {
     }
 }
 
-/// What comes along when a value is copied from a page, and no server expects.
+/// Invisible characters that get copied from web pages, and that no server expects.
 fn is_unseen(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
         || matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}')

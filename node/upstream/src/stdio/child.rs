@@ -37,44 +37,44 @@ use crate::pool;
 use crate::secret::SentCredentials;
 use crate::{Broken, NotSent, ReplyBody, within};
 
-/// For a program to end once its stdin is closed. Then it is told to.
+/// How long a process gets to exit after its stdin is closed, before it is sent `SIGTERM`.
 const ENDS_WITHIN: Duration = Duration::from_secs(1);
-/// For a program to take the gate's own word: that nobody waits for an answer, or an answer.
+/// The timeout for writing the gateway's own messages: a cancellation, or a response.
 const MENTION_WITHIN: Duration = Duration::from_secs(5);
-/// After so long without a word the answer begins as a stream of events, which can be kept alive
-/// on its way to the client.
+/// After this much silence the response becomes an event stream, so that keep-alive comments can be
+/// sent to the client.
 const EVENTS_BEGIN_AFTER: Duration = Duration::from_secs(15);
-/// What a program says on stderr: lines that are kept, and bytes of one.
+/// How many of the last stderr lines are retained, and the size limit for one.
 const LAST_WORDS: usize = 8;
 const WORDS_BYTES_MAX: usize = 512;
-/// For them to be read once it has ended.
+/// How long to keep reading stderr after the process has exited.
 const LAST_WORDS_WAIT: Duration = Duration::from_millis(100);
-/// Shown for a credential that a program repeats.
+/// Replaces a credential in a server's stderr.
 const HIDDEN: &str = "***";
 
-/// A running process, as those see it who speak with it.
+/// A handle to a running per-session server: a process, or an HTTP+SSE stream.
 #[derive(Debug)]
 pub(super) struct Child {
-    /// Its legacy session; a modern process has none.
+    /// The legacy session ID. A modern process has no session.
     pub(super) session: String,
     pub(super) holder: ProcessOwner,
     pub(super) era: Era,
-    /// Cancelled when it is to end, and once it has.
+    /// Cancelled to stop the server, and once it has ended.
     pub(super) end: CancellationToken,
     clock: Clock,
     way: InputChannel,
-    /// Removes its credentials from its messages.
+    /// Removes the server's credentials from its messages.
     mask: Option<Arc<SecretMask>>,
     routing: Mutex<Routing>,
     used: Mutex<Moment>,
     failed: AtomicBool,
-    /// Kept credentials that it was begun with.
+    /// The stored credentials that the server was started with.
     carried: OnceLock<SentCredentials>,
-    /// A credential has another value by now: it gets no new call.
+    /// A credential has changed since the start, so the server gets no new calls.
     outdated: AtomicBool,
 }
 
-/// What a process is started with.
+/// The parameters for starting a process.
 pub(super) struct ChildStart<'a> {
     pub(super) command: Command,
     pub(super) session: String,
@@ -82,35 +82,35 @@ pub(super) struct ChildStart<'a> {
     pub(super) era: Era,
     pub(super) clock: Clock,
     pub(super) line_bytes: usize,
-    /// Values that must not be shown, whatever the program says.
+    /// Values to hide in the server's stderr.
     pub(super) secrets: Vec<String>,
     pub(super) mask: Option<Arc<SecretMask>>,
     pub(super) tasks: &'a TaskTracker,
     pub(super) faults: Arc<ProgramFaults>,
 }
 
-/// A message whose first byte is gone. Dropped before its answer, the program is told that nobody
-/// waits; the request may have run.
+/// A message whose first byte was sent. Dropping it before the response sends the server a
+/// cancellation. The request may still have run.
 #[derive(Debug)]
 pub struct SentMessage {
     awaited: Option<Awaited>,
-    /// Whether this is the question by which a program's era is found out.
+    /// Whether the request is `server/discover`, which detects the server's era.
     discovers: bool,
     opens: bool,
     clock: Clock,
 }
 
-/// A question's messages, until its answer.
+/// Receives a request's messages until its response.
 #[derive(Debug)]
 struct Awaited {
     child: Arc<Child>,
-    /// What the program calls the question.
+    /// The request's ID as the server sees it.
     number: u64,
     messages: mpsc::Receiver<ProgramMessage>,
     is_done: bool,
 }
 
-/// The body of a process's reply: a message at hand, or events as they come.
+/// The body of a process's response: a buffered message, or events as they arrive.
 #[derive(Debug)]
 struct ProgramReply {
     first: Option<Bytes>,
@@ -125,7 +125,7 @@ enum Rest {
 }
 
 impl Child {
-    /// What is spoken with this way, until `end`.
+    /// Creates a handle that writes to `way` until `end` is cancelled.
     pub(super) fn new(
         session: String,
         holder: ProcessOwner,
@@ -150,24 +150,24 @@ impl Child {
         })
     }
 
-    /// Notes the kept credentials that it was begun with.
+    /// Sets the stored credentials that the server was started with.
     pub(super) fn begun_with(&self, carried: SentCredentials) {
         self.carried.get_or_init(|| carried);
     }
 
-    /// The kept credentials that it was begun with.
+    /// The stored credentials that the server was started with.
     pub(super) fn carried(&self) -> &[(String, u64)] {
         self.carried.get().map_or(&[], Vec::as_slice)
     }
 
-    /// Whether these are the values that it was begun with. If not, it ends with its calls.
+    /// Whether the server was started with these credentials. If not, it stops after its calls.
     pub(super) fn is_current(&self, kept: &[(String, u64)]) -> bool {
         let is_current = self.carried() == kept;
         self.outdated.fetch_or(!is_current, Ordering::Relaxed);
         is_current
     }
 
-    /// Whether it is to end once nobody waits for it.
+    /// Whether the server must stop once it is idle.
     pub(super) fn is_outdated(&self) -> bool {
         self.outdated.load(Ordering::Relaxed)
     }
@@ -229,7 +229,8 @@ impl Child {
         Ok(child)
     }
 
-    /// Takes what the process writes until it ends, or ends it. Gives how it ended by itself.
+    /// Reads the output until the process ends or is stopped. Returns its status if it ended
+    /// itself.
     async fn keep(
         &self,
         mut process: tokio::process::Child,
@@ -248,7 +249,7 @@ impl Child {
             && let Some(pid) = process.id().and_then(|pid| i32::try_from(pid).ok())
             && let Some(pid) = Pid::from_raw(pid)
         {
-            // Only asked: killed, it could not end what the program has started.
+            // Not `SIGKILL`: the supervisor must live to stop the server's descendants.
             kill_process(pid, Signal::TERM).unwrap_or_default();
         }
         let status = process.wait().await;
@@ -256,16 +257,16 @@ impl Child {
             .then(|| status.map_or_else(|error| error.to_string(), |status| status.to_string()))
     }
 
-    /// Nothing more comes. Whoever waits hears so; whether it has ever answered.
+    /// Marks the server as ended, and notifies all waiters. Returns whether it ever responded.
     pub(super) fn is_over(&self) -> bool {
-        // Closes a program's stdin, which is how it is asked to end.
+        // This closes the process's stdin, which asks it to exit.
         self.end.cancel();
         let mut routing = self.routing();
         routing.end();
         routing.has_answered
     }
 
-    /// Gives a message of the server to who waits for it.
+    /// Routes a message from the server to its recipient.
     pub(super) fn hear(&self, mut message: Bytes) {
         if let Some(mask) = &self.mask {
             message = mask.message(message);
@@ -280,7 +281,7 @@ impl Child {
         }
     }
 
-    /// Takes what the process writes until it closes its stdout.
+    /// Reads the process's messages until it closes its stdout.
     async fn read(&self, stdout: ChildStdout, line_bytes: usize) {
         let mut lines = split(stdout, line_bytes);
         loop {
@@ -291,7 +292,7 @@ impl Child {
                         self.hear(line);
                     }
                 }
-                // Most likely an answer, whose client would wait for it until the call's deadline.
+                // Probably a response. End the session, or its client would wait until the timeout.
                 Some(Err(error)) => {
                     tracing::warn!(%error, "cannot parse the output of a stdio server");
                     return;
@@ -301,33 +302,33 @@ impl Child {
         }
     }
 
-    /// Whether it is a process of this machine.
+    /// Whether this is a local process rather than an HTTP+SSE stream.
     pub(super) fn is_process(&self) -> bool {
         matches!(self.way, InputChannel::Lines(_))
     }
 
-    /// Whether it ended before it had answered anything.
+    /// Whether the server exited before it responded to anything.
     pub(super) fn has_failed(&self) -> bool {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Whether a question can be asked.
+    /// Whether the server can take another request.
     pub(super) fn has_room(&self) -> bool {
         !self.end.is_cancelled() && self.routing().has_room()
     }
 
-    /// Decides from here on what the server may ask while nobody listens.
+    /// Sets which requests the server may make while no client listens.
     pub(super) fn go_by(&self, may_ask: MayAsk) {
         self.routing().go_by(may_ask);
     }
 
-    /// Since when nobody has asked it anything; none: somebody waits for it right now.
+    /// When the server was last used. `None` if a client is waiting or listening now.
     pub(super) fn idle_since(&self) -> Option<Moment> {
         let idle = self.routing().is_idle();
         idle.then(|| *self.used.lock())
     }
 
-    /// Writes a request, and gives what will answer it.
+    /// Writes a request, and returns a handle for its response.
     pub(crate) async fn ask(
         self: &Arc<Self>,
         id: Id,
@@ -350,7 +351,7 @@ impl Child {
                 }
             });
         };
-        // From here on dropped, it takes the question back.
+        // From here on, dropping this future withdraws the request.
         let mut awaited = Awaited {
             child: Arc::clone(self),
             number,
@@ -370,7 +371,7 @@ impl Child {
         })
     }
 
-    /// Writes a notification, or the answer to a question of the server's own.
+    /// Writes a notification, or the response to one of the server's requests.
     pub(super) async fn note(&self, body: &[u8], by: Moment) -> Result<SentMessage, NotSent> {
         let notice = self.routing().notice(body);
         if let Some(notice) = notice {
@@ -384,7 +385,7 @@ impl Child {
         })
     }
 
-    /// All that answers no question, from here on.
+    /// Opens the stream for all further messages that belong to no request.
     pub(super) fn listen(&self) -> Response<ReplyBody> {
         let listener = self.routing().listen();
         let messages = ProgramReply {
@@ -399,7 +400,7 @@ impl Child {
         self.way.tell(body, by, &self.end, self.clock).await
     }
 
-    /// Tells the server what nobody waits to hear of.
+    /// Sends the server a message without waiting for it to be written.
     fn mention(&self, body: &[u8]) {
         let by = self.clock.moment().after(MENTION_WITHIN);
         self.way.mention(body, by);
@@ -410,7 +411,7 @@ impl Child {
     }
 }
 
-/// Keeps the last lines of stderr, without credentials. Here short values are hidden too, since
+/// Retains the last lines of stderr, without credentials. Here short values are hidden too, since
 /// nothing depends on this text.
 async fn hear(
     stderr: ChildStderr,
@@ -447,7 +448,7 @@ fn split<R: AsyncRead + Unpin>(from: R, bytes: usize) -> FramedRead<R, AnyDelimi
 }
 
 impl Drop for Awaited {
-    /// Only a courtesy to the program: what must happen to the call is decided elsewhere.
+    /// Only a courtesy to the server. The call's outcome is decided elsewhere.
     fn drop(&mut self) {
         if self.is_done || !self.child.routing().give_up(self.number) {
             return;
@@ -461,7 +462,7 @@ impl Drop for Awaited {
 }
 
 impl SentMessage {
-    /// The reply's head, by `deadline`.
+    /// Waits for the start of the response until `deadline`.
     pub(crate) async fn response(self, deadline: Moment) -> Result<Response<ReplyBody>, Broken> {
         let Some(mut awaited) = self.awaited else {
             return Ok(plain(StatusCode::ACCEPTED, Bytes::new(), self.clock));
@@ -504,9 +505,9 @@ impl SentMessage {
     }
 }
 
-/// The status that goes with a program's answer in the modern era, where errors of the protocol
-/// have their own. To `server/discover` any other error is one of an older revision: over HTTP that
-/// is told by the status, and clients go on to `initialize`.
+/// The HTTP status for a stdio server's response in the modern era, where protocol errors have
+/// their own statuses. Any other error to `server/discover` means an older server. Over HTTP the
+/// status signals that, and clients fall back to `initialize`.
 fn status_of(answer: &[u8], discovers: bool) -> StatusCode {
     let answer: serde_json::Value = serde_json::from_slice(answer).unwrap_or_default();
     let Some(error) = answer.get("error") else {
@@ -527,7 +528,7 @@ fn events(messages: ProgramReply, clock: Clock) -> Response<ReplyBody> {
     response
 }
 
-/// A reply that is whole.
+/// A complete, non-streamed response.
 pub(super) fn plain(status: StatusCode, body: Bytes, clock: Clock) -> Response<ReplyBody> {
     let has_body = !body.is_empty();
     let messages = ProgramReply {

@@ -36,35 +36,35 @@ use crate::secret::{Reference, SecretError, SecretValue, Secrets, SentCredential
 use crate::stdio::{ProgramMode, Programs};
 use crate::{NotSent, Outgoing, Pool, ReplyBody};
 
-/// To who speaks without having begun a session.
+/// The error for a client that sends a message without a session.
 const UNINITIALIZED: &str = "Bad Request: Server not initialized";
-/// For a server's stream of events to open, which it may have to be started for: as long as clients
-/// wait for `initialize`.
+/// The timeout for opening a server's event stream, which may involve starting the server. It is as
+/// long as clients wait for `initialize`.
 const OPENS_WITHIN: Duration = Duration::from_secs(60);
-/// Between two looks for processes that nobody uses.
+/// The interval between checks for idle processes.
 pub const IDLE_CHECK_EVERY: Duration = Duration::from_secs(5);
-/// The longest wait after a program that ends before it answers.
+/// The longest backoff for a server that exits before it responds.
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// What a program's own files are in, below the node's directory.
+/// The folder in the data directory that has the stdio servers' own files.
 const FOLDER: &str = "programs";
-/// Also where an upgrade has put another file in its place.
+/// The running binary, even if an upgrade has replaced its file.
 const THIS_PROGRAM: &str = "/proc/self/exe";
-/// Processes of one grant: nobody takes all places.
+/// The most processes of one grant, so that no grant can take all slots.
 const OF_ONE_GRANT_MAX: usize = 16;
-/// Of the node's environment, what a program gets beside its own.
+/// The node's environment variables that a stdio server inherits.
 const PASSED_ON: [&str; 4] = ["PATH", "LANG", "LC_ALL", "TZ"];
 
-/// What is kept for a session.
+/// The kind of server that is held for a session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Backend<'a> {
-    /// A stream of events.
+    /// An HTTP+SSE stream.
     Events(&'a Events),
-    /// A process.
+    /// A stdio process.
     Program(&'a Program),
 }
 
 impl<'a> Backend<'a> {
-    /// What it needs of elsewhere.
+    /// The secrets that the server needs.
     fn references(self) -> Box<dyn Iterator<Item = &'a Reference> + Send + 'a> {
         match self {
             Self::Events(events) => {
@@ -84,35 +84,34 @@ impl<'a> Backend<'a> {
     }
 }
 
-/// What a message to a program comes to.
+/// The result of sending a message to a per-session server.
 #[derive(Debug)]
 pub(crate) enum Handled {
-    /// The gate's own answer, in the place of a server's.
+    /// The gateway has responded on behalf of the server.
     Answered(Response<ReplyBody>),
-    /// It is with the program.
+    /// The message was sent to the server.
     Sent(SentMessage),
 }
 
-/// What servers are reached and started with.
+/// The shared resources for reaching and starting servers.
 #[derive(Debug)]
 pub struct Means {
-    /// Values of credentials, by reference.
+    /// Resolves references to credentials.
     pub secrets: Secrets,
     /// Connections to servers.
     pub pool: Pool,
-    /// The node's time.
     pub clock: Clock,
-    /// Tasks that the stop of the node waits for.
+    /// The tasks that a shutdown waits for.
     pub tasks: TaskTracker,
 }
 
-/// See the module.
+/// The per-session servers of this node.
 #[derive(Debug)]
 pub(crate) struct Children {
     settings: Programs,
-    /// Longest line of a program.
+    /// The size limit for a line from a stdio server.
     line_bytes: usize,
-    /// The node's directory, which programs must not read.
+    /// The data directory, which stdio servers must not read.
     private: PathBuf,
     secrets: Secrets,
     pool: Pool,
@@ -125,7 +124,7 @@ pub(crate) struct Children {
 #[derive(Debug, Default)]
 struct ChildTable {
     running: Vec<Arc<Child>>,
-    /// Programs that end before they answer, by server and revision.
+    /// The backoff of servers that exit before they respond, by server and revision.
     failing: HashMap<(ServerId, u64), Failing>,
     closed: bool,
 }
@@ -137,7 +136,6 @@ struct Failing {
 }
 
 impl Children {
-    /// None yet.
     pub(crate) fn new(settings: Programs, line_bytes: usize, given: &Path, means: Means) -> Self {
         let Means {
             secrets,
@@ -171,13 +169,13 @@ impl Children {
         }
     }
 
-    /// Whether this node runs programs.
+    /// Whether and how this node runs stdio servers.
     pub(crate) fn mode(&self) -> ProgramMode {
         self.settings.mode
     }
 
-    /// Gives a request to the server that is kept for it, which may have to be started. `may_ask`
-    /// is the holder's as of now.
+    /// Sends a request to its per-session server, which may have to be started. `may_ask` reflects
+    /// the holder's current policy.
     pub(crate) async fn send(
         &self,
         kept: Backend<'_>,
@@ -201,7 +199,7 @@ impl Children {
                 return Err(refused(StatusCode::METHOD_NOT_ALLOWED, ""));
             }
             return match kept {
-                // A dual-era client falls back on it.
+                // This makes a client of both eras fall back to the legacy one.
                 Backend::Events(_) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
                 Backend::Program(program) => {
                     self.ask_modern(program, holder, (&body, by), carried).await
@@ -226,7 +224,7 @@ impl Children {
         else {
             return Err(NotSent::NoSession);
         };
-        // The client begins another session, by the new value.
+        // After a credential changes, the client must start a new session that uses it.
         if !child.is_current(carried) && method != Method::DELETE {
             return Err(NotSent::NoSession);
         }
@@ -252,7 +250,7 @@ impl Children {
         }
     }
 
-    /// Begins a session of the former versions; with until when its first request may take.
+    /// Begins a legacy session. Also returns the deadline for sending its first request.
     async fn begin(
         &self,
         kept: Backend<'_>,
@@ -266,7 +264,7 @@ impl Children {
                 return Ok((self.start(program, holder, Era::Legacy).await?, by));
             }
         };
-        // Nothing was decided that could grow old: only this client waits.
+        // No policy decision can go stale here, so extend the deadline. Only this client waits.
         let now = self.clock.moment();
         let secrets = (&self.secrets, &holder.grant);
         let mut used = Vec::new();
@@ -275,7 +273,7 @@ impl Children {
         Ok((child.await?, self.clock.moment().after(by.left(now))))
     }
 
-    /// Kept credentials as of now, with their versions.
+    /// The current versions of the server's stored credentials.
     fn kept(
         &self,
         kept: Backend<'_>,
@@ -289,7 +287,7 @@ impl Children {
         versions.collect()
     }
 
-    /// Without sessions any process of the holder's will do that has room.
+    /// The modern era has no sessions, so use any of the holder's processes that has room.
     async fn ask_modern(
         &self,
         program: &Program,
@@ -298,7 +296,7 @@ impl Children {
         carried: &[(String, u64)],
     ) -> Result<Handled, NotSent> {
         let ServerMessage::Request { id, method } = inspect(body) else {
-            // The protocol has no others from a client over HTTP.
+            // In this era, a client sends only requests over HTTP.
             return Ok(Handled::Answered(plain(
                 StatusCode::ACCEPTED,
                 Bytes::new(),
@@ -318,7 +316,7 @@ impl Children {
         child.ask(id, &method, body, by).await.map(Handled::Sent)
     }
 
-    /// Ends all, and starts no more.
+    /// Stops all servers, and starts no more.
     pub(crate) fn close(&self) {
         let mut all = self.all();
         all.closed = true;
@@ -327,8 +325,8 @@ impl Children {
         }
     }
 
-    /// Ends those that nobody has used for long, and those whose grant or server is no more as it
-    /// was.
+    /// Stops the servers that have been idle too long, and those whose grant has ended or whose
+    /// definition has changed.
     pub(crate) fn look_after(&self, is_live: impl Fn(&ProcessOwner) -> bool) {
         let now = self.clock.moment();
         for child in &self.all().running {
@@ -373,7 +371,7 @@ impl Children {
         }
         let command = self.command(program, holder, &credentials)?;
         let mut secrets: Vec<String> = used.iter().flat_map(SecretValue::pieces).collect();
-        // The longest first, or a short one inside it would leave the rest of it readable.
+        // Longest first, or a short secret inside a longer one would leave the rest readable.
         secrets.sort_by_key(|secret| Reverse(secret.len()));
         let session = Uuid::new_v4().simple().to_string();
         let now = self.clock.moment();
@@ -445,7 +443,7 @@ impl Children {
         if all.closed {
             return Err(NotSent::Closed);
         }
-        // Each stream holds a connection, and messages need some too.
+        // Each stream holds a connection, so leave half of them for messages.
         let of_server = |child: &Child| !child.is_process() && child.holder.server == holder.server;
         all.make_room(holder, of_server, self.pool.connections() / 2)?;
         all.running.push(Arc::clone(&child));
@@ -454,8 +452,8 @@ impl Children {
         Ok(child)
     }
 
-    /// The launcher's command line. Its environment has nothing of the node's that a program should
-    /// not have.
+    /// The command line of the sandbox launcher. It inherits only `PASSED_ON` from the node's
+    /// environment.
     fn command(
         &self,
         program: &Program,
@@ -507,7 +505,7 @@ impl Children {
     }
 }
 
-/// Whether this system lets `tollbook confine` hide the node's directory.
+/// Whether this system lets `tollbook confine` hide the data directory.
 fn can_hide(private: &Path) -> bool {
     let mut confine = std::process::Command::new(THIS_PROGRAM);
     confine.arg("confine").arg("--own").arg(private);
@@ -517,7 +515,7 @@ fn can_hide(private: &Path) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-/// What a server behind HTTP would say, in the words of the protocol's own: clients know them.
+/// The error that an HTTP server would return, in the standard wording that clients recognize.
 fn refused(status: StatusCode, text: &'static str) -> NotSent {
     NotSent::Refused {
         status: status.as_u16(),
@@ -526,8 +524,8 @@ fn refused(status: StatusCode, text: &'static str) -> NotSent {
 }
 
 impl ChildTable {
-    /// Ends the one of its kind that nobody has asked for the longest time, where there are too
-    /// many: whoever comes now needs it more.
+    /// At a limit, stops the longest idle server of the same kind, because the new client needs the
+    /// slot more.
     fn make_room(
         &mut self,
         holder: ProcessOwner,
@@ -552,7 +550,7 @@ impl ChildTable {
         Ok(())
     }
 
-    /// Processes that ended; and for how long a program that always does is left alone.
+    /// Removes the servers that have ended, and updates the backoff of those that keep failing.
     fn forget_ended(&mut self, now: Moment) {
         let Self {
             running, failing, ..
@@ -574,7 +572,7 @@ impl ChildTable {
             }
             false
         });
-        // A program that is not asked for any more need not be remembered.
+        // Forget the failures of a server that is no longer being called.
         failing.retain(|_, failing| failing.until.after(RESTART_PAUSE_MAX) > now);
     }
 }

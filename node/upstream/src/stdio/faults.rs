@@ -8,12 +8,12 @@ use tokio::sync::Notify;
 
 use super::ProcessOwner;
 
-/// Causes that are remembered, of all servers together.
+/// The most causes that are remembered, for all servers together.
 const CAUSES_MAX: usize = 64;
-/// A process closes its stdout a moment before its last lines are known.
+/// A process closes its stdout a moment before its last stderr lines have been read.
 const CAUSE_WAIT: Duration = Duration::from_millis(1500);
 
-/// See the module. No cause holds a credential.
+/// The last failure cause of each stdio server. No cause contains a credential.
 #[derive(Debug, Default)]
 pub(crate) struct ProgramFaults {
     causes: Mutex<VecDeque<(ProcessOwner, String)>>,
@@ -31,7 +31,7 @@ impl ProgramFaults {
         self.noted.notify_waiters();
     }
 
-    /// Gives each cause once, and waits briefly for one.
+    /// Takes a server's failure cause, waiting briefly for one to arrive.
     pub(crate) async fn take(&self, holder: ProcessOwner) -> Option<String> {
         let take = || {
             let mut causes = self.causes.lock();

@@ -12,16 +12,17 @@ use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind, mount_
 use rustix::process::{getgid, getuid};
 use rustix::thread::UnshareFlags;
 
-/// Of the empty folder, which holds the way to the program's own folder and nothing else.
+/// The mount options of the empty folder, which holds only the path to the server's own folder.
 const EMPTY: &CStr = c"mode=0755,size=64k,nr_inodes=16";
 
-/// Hides `private` but for `own`, which is in it. False: this system lets nobody do that here, and
-/// nothing has changed. After it, what this process may read by its path is what a program may.
+/// Hides `private`, except for `own` inside it. Returns false if this system does not permit that,
+/// in which case nothing has changed. Afterwards, a stdio server may read whatever this process can
+/// reach by path.
 pub(super) fn hide(private: &Path, own: &Path) -> io::Result<bool> {
     if enter().is_err() {
         return Ok(false);
     }
-    // Before the folder is covered, and closed before a program could ask for it.
+    // Open it before the mount covers it, and close it before the server could use it.
     let kept = File::open(own)?;
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     if mount("tollbook", private, "tmpfs", flags, EMPTY).is_err() {
@@ -30,13 +31,13 @@ pub(super) fn hide(private: &Path, own: &Path) -> io::Result<bool> {
     fs::create_dir_all(own)?;
     mount_bind(format!("/proc/self/fd/{}", kept.as_raw_fd()), own)?;
     drop(kept);
-    // By its path once more: from the old place `..` would lead to what is covered.
+    // Re-enter by path, because `..` from the old directory would lead to the hidden files.
     std::env::set_current_dir(std::env::current_dir()?)?;
     Ok(true)
 }
 
-/// Gives this process mounts of its own. Whoever is not root needs a user namespace for that, in
-/// which everybody is who he was.
+/// Enters a new mount namespace. Without root, that needs a user namespace, which maps this user
+/// and group to themselves.
 fn enter() -> io::Result<()> {
     let (user, group) = (getuid(), getgid());
     #[expect(
@@ -52,7 +53,7 @@ fn enter() -> io::Result<()> {
         write("/proc/self/uid_map", &format!("{user} {user} 1"))?;
         write("/proc/self/gid_map", &format!("{group} {group} 1"))?;
     }
-    // What is mounted outside later appears here too, and nothing of this appears outside.
+    // Later mounts propagate into this namespace, but none propagate out of it.
     let flags = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
     Ok(mount_change("/", flags)?)
 }

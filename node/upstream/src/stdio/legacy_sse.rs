@@ -19,32 +19,32 @@ use crate::headers::{add_fixed, is_event_stream};
 use crate::secret::{FixedHeader, SecretValue, Secrets};
 use crate::{NotSent, Outgoing, Pool, ReplyBody, Target, within};
 
-/// A server's address, and what it is sent with each request.
+/// An HTTP+SSE server's address, and the headers that are sent with each request.
 #[derive(Debug)]
 pub struct Events {
     pub(crate) target: Target,
     pub(crate) fixed: Vec<FixedHeader>,
-    /// The client's headers that go along: those of the request that begins its session.
+    /// The client headers to forward. Their values come from the request that begins the session.
     pub(crate) passed: Vec<HeaderName>,
 }
 
-/// A stream that has named where messages go.
+/// An open stream that has announced its message endpoint.
 pub(super) struct EndpointStream {
     pub(super) endpoint: Target,
     pub(super) headers: HeaderMap,
     pub(super) stream: EventReader,
 }
 
-/// What is left of it.
+/// Reads the remaining events of a stream.
 pub(super) struct EventReader {
     body: ReplyBody,
     splitter: Splitter,
-    /// Came together with the last one.
+    /// Events that arrived in the same chunk as the last one.
     ready: std::vec::IntoIter<Event>,
 }
 
 impl Events {
-    /// What goes with each request of a session, by what its first one came with.
+    /// The headers for each request of a session, given the headers of its first request.
     pub(super) async fn headers(
         &self,
         first: &HeaderMap,
@@ -94,7 +94,7 @@ impl Events {
         let named = named.map_err(|_late| NotSent::NoStream)?;
         let named = named.filter(|(_, name)| name.as_deref() == Some(b"endpoint"));
         let path = named.and_then(|(path, _)| String::from_utf8(path).ok());
-        // Of the same server: else it could send messages, and our credentials, where it likes.
+        // Require the same origin, or the server could direct messages and credentials anywhere.
         let endpoint = path.and_then(|path| target.beside(path.trim()));
         headers.remove(ACCEPT);
         headers.insert(CONTENT_TYPE, JSON);
@@ -107,7 +107,7 @@ impl Events {
 }
 
 impl EventReader {
-    /// The next event with data, and what it is called; none: it has ended, or cannot be read.
+    /// The data and name of the next event that has data. `None` if the stream ended or is invalid.
     async fn next(&mut self) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
         loop {
             for event in self.ready.by_ref() {
@@ -121,7 +121,7 @@ impl EventReader {
         }
     }
 
-    /// Gives each message to who waits for it, until the stream or the session ends.
+    /// Routes each message to its recipient, until the stream or the session ends.
     pub(super) async fn follow(mut self, child: Arc<Child>) {
         loop {
             let next = tokio::select! {

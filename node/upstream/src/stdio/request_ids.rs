@@ -6,16 +6,16 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// Where a message names a request, each as a part of its text.
+/// The request IDs and progress tokens in a message, each as a slice of its text.
 #[derive(Debug, Default)]
 pub(crate) struct IdPositions<'m> {
     /// The message's own id.
     pub(super) id: Option<&'m RawValue>,
-    /// What `notifications/cancelled` is about.
+    /// The request that a `notifications/cancelled` cancels.
     pub(super) cancelled: Option<&'m RawValue>,
-    /// What `notifications/progress` is about.
+    /// The token of a `notifications/progress`.
     pub(super) progress: Option<&'m RawValue>,
-    /// How a request wants its progress called.
+    /// The progress token that a request specifies.
     pub(super) token: Option<&'m RawValue>,
     /// The `subscriptions/listen` that a notification is for.
     pub(super) subscription: Option<&'m RawValue>,
@@ -48,7 +48,7 @@ struct MetaIds<'m> {
 }
 
 impl<'m> IdPositions<'m> {
-    /// Looks a message through. What cannot be read names nothing.
+    /// Finds the IDs in a message. Parts that cannot be parsed have none.
     pub(super) fn of(message: &'m [u8]) -> Self {
         let Envelope { id, params } = serde_json::from_slice(message).unwrap_or_default();
         let ParamIds {
@@ -75,13 +75,12 @@ fn within<'m, T: Default + Deserialize<'m>>(part: Option<&'m RawValue>) -> T {
     read.unwrap_or_default()
 }
 
-/// The number that a program's word stands for; some make a text of it.
+/// Parses a gateway-assigned number from an ID or token. Some servers turn it into a string.
 pub(super) fn number(word: &str) -> Option<u64> {
     word.trim_matches('"').parse().ok()
 }
 
-/// The message with other words in the place of these parts of it, byte for byte the same
-/// elsewhere.
+/// Replaces these slices of the message, and leaves all other bytes unchanged.
 pub(super) fn reworded(message: &[u8], parts: &mut [(&RawValue, &str)]) -> Bytes {
     let start = |part: &RawValue| part.get().as_ptr().addr() - message.as_ptr().addr();
     parts.sort_by_key(|(part, _)| start(part));

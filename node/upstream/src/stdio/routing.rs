@@ -15,87 +15,86 @@ use tollbook_mcp::{Era, Id, reply};
 use super::MayAsk;
 use super::request_ids::{IdPositions, number, reworded};
 
-/// Questions that one process has at once.
+/// The most concurrent requests to one process.
 pub(super) const OPEN_MAX: usize = 256;
-/// Questions whose progress can still be told, also after their answer: a task goes on.
+/// The most progress tokens to remember. They outlive the response, because a task continues.
 const PROGRESS_MAX: usize = 2 * OPEN_MAX;
-/// Messages for nobody yet that are kept; the oldest goes first.
+/// The most messages to buffer while they have no recipient. The oldest is dropped first.
 const KEPT_MAX: usize = 64;
-/// Messages of one question that wait for a slow client, and KiB of all that wait in one process.
-/// Beyond either they are dropped, so that one client cannot hold up the others, nor a program fill
-/// the node's memory; an answer has a place of its own.
+/// The most queued messages of one request, and the most queued KiB of one process. Further
+/// messages are dropped, so that one slow client cannot delay the others, nor a server fill the
+/// node's memory. A response has a reserved slot.
 const WAITING_MAX: usize = 256;
 const WAITING_KIB_MAX: usize = 16 << 10;
 
-/// Something that the program wrote.
+/// A message from the server.
 #[derive(Debug)]
 pub(super) enum ProgramMessage {
-    /// On the way to the answer, or to nobody's question; and the room that it takes.
+    /// A message other than the response, with its share of the queue's memory budget.
     Event(Bytes, OwnedSemaphorePermit),
-    /// The answer.
+    /// The response.
     Last(Bytes),
 }
 
-/// What becomes of a line of the program's.
+/// The result of routing a line from the server.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum LineRoute {
-    /// The gate answers it with this: nobody else is there to do so.
+    /// The gateway must send this response itself, because no client will.
     Answered(Vec<u8>),
-    /// It was no message, or nobody's answer.
+    /// The line is not a message, or is a response to no open request.
     Nothing,
-    /// Somebody gets it, or the next who listens does.
+    /// The message was routed to a client, or buffered for the next listener.
     Placed,
 }
 
-/// A request that the program has not answered.
+/// A request that the server has not responded to.
 #[derive(Debug)]
 struct PendingRequest {
-    /// As the program knows it.
+    /// The ID that the server sees.
     number: u64,
-    /// As its client does.
+    /// The ID that the client chose.
     id: Id,
-    /// Whether a question of the program's own could concern it: a list is read whole, and nobody
-    /// can be asked anything meanwhile.
+    /// Whether a server request may be routed to this request's stream. Not for a list, which is
+    /// buffered in full, so that its client cannot respond meanwhile.
     may_ask: bool,
     events: mpsc::Sender<ProgramMessage>,
     last: mpsc::OwnedPermit<ProgramMessage>,
 }
 
-/// A request that can be written.
+/// A registered request that is ready to be written.
 #[derive(Debug)]
 pub(super) struct OpenQuestion {
     pub(super) number: u64,
-    /// With the number in the place of the client's words.
+    /// The request, with the number in place of the client's ID and progress token.
     pub(super) body: Bytes,
     pub(super) messages: mpsc::Receiver<ProgramMessage>,
 }
 
-/// Who waits for what of one process.
+/// The routing state of one process.
 #[derive(Debug)]
 pub(super) struct Routing {
-    /// Only in the legacy one may servers ask.
+    /// Servers may send requests only in the legacy era.
     era: Era,
-    /// In the order they were asked.
+    /// The open requests, oldest first.
     open: Vec<PendingRequest>,
-    /// Questions so far; the last one's number.
+    /// The number of requests so far, which is also the last request's number.
     count: u64,
-    /// What clients call the progress of their questions, by number.
+    /// The clients' progress tokens, by request number.
     progress: VecDeque<(u64, String)>,
-    /// A question was given up, so that an error without an id could be for that one.
+    /// A request was abandoned, so an error without an ID could be for that one.
     gave_up: bool,
-    /// Decides which questions of the program's own may wait for somebody. None: none may.
+    /// Decides which server requests may be buffered until a client listens.
     may_ask: MayAsk,
-    /// Who takes what is nobody's.
+    /// Receives the messages that belong to no request.
     listener: Option<mpsc::Sender<ProgramMessage>>,
     kept: VecDeque<(Bytes, OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
-    /// The program has given an answer: it works.
+    /// The server has returned a successful response, so it works.
     pub(super) has_answered: bool,
     ended: bool,
 }
 
 impl Routing {
-    /// Nobody waits for anything yet.
     pub(super) fn new(era: Era) -> Self {
         Self {
             era,
@@ -112,22 +111,22 @@ impl Routing {
         }
     }
 
-    /// Whether a question can be asked.
+    /// Whether another request can be opened.
     pub(super) fn has_room(&self) -> bool {
         !self.ended && self.open.len() < OPEN_MAX
     }
 
-    /// Whether nothing is asked and nobody listens.
+    /// Whether no request is open and no client listens.
     pub(super) fn is_idle(&self) -> bool {
         self.open.is_empty() && self.listener().is_none()
     }
 
-    /// What may be asked from here on.
+    /// Sets which server requests may be buffered from now on.
     pub(super) fn go_by(&mut self, may_ask: MayAsk) {
         self.may_ask = may_ask;
     }
 
-    /// Notes a question that is about to be written. None: there is no room.
+    /// Registers a request that is about to be written. `None` if there is no room.
     pub(crate) fn ask(&mut self, id: Id, method: &str, body: &[u8]) -> Option<OpenQuestion> {
         if !self.has_room() {
             return None;
@@ -162,8 +161,8 @@ impl Routing {
         })
     }
 
-    /// A client's notification as the program understands it. None: it cancels a request that the
-    /// program knows nothing of, or is done with.
+    /// Translates the request ID in a client's notification. `None` if the notification cancels a
+    /// request that is not open.
     pub(super) fn notice(&self, body: &[u8]) -> Option<Bytes> {
         let Some(part) = IdPositions::of(body).cancelled else {
             return Some(Bytes::copy_from_slice(body));
@@ -174,26 +173,26 @@ impl Routing {
         Some(reworded(body, &mut [(part, &word)]))
     }
 
-    /// Forgets a question that was not written. True: it was open.
+    /// Forgets a request that was not written. Returns whether it was open.
     pub(super) fn take_back(&mut self, number: u64) -> bool {
         let before = self.open.len();
         self.open.retain(|open| open.number != number);
         self.open.len() < before
     }
 
-    /// Waits no longer for the answer to a question. True: it was open.
+    /// Abandons a request that was written. Returns whether it was open.
     pub(super) fn give_up(&mut self, number: u64) -> bool {
         let was_open = self.take_back(number);
         self.gave_up |= was_open;
         was_open
     }
 
-    /// From here on this one takes what is nobody's, and what was kept so far. Who listened before
-    /// hears its stream end.
+    /// Opens the stream for messages that belong to no request, starting with the buffered ones.
+    /// The previous listener's stream ends.
     pub(super) fn listen(&mut self) -> mpsc::Receiver<ProgramMessage> {
         let (events, messages) = mpsc::channel(WAITING_MAX);
         for (line, room) in self.kept.drain(..) {
-            // There is a place for all that is kept.
+            // The channel has room for all buffered messages.
             drop(events.try_send(ProgramMessage::Event(line, room)));
         }
         if !self.ended {
@@ -202,7 +201,7 @@ impl Routing {
         messages
     }
 
-    /// The program has ended: whoever waits hears so.
+    /// Closes all streams, because the server has ended.
     pub(super) fn end(&mut self) {
         self.ended = true;
         self.open.clear();
@@ -210,7 +209,7 @@ impl Routing {
         self.kept.clear();
     }
 
-    /// Places a line of the program's.
+    /// Routes a line from the server.
     pub(super) fn take(&mut self, line: Bytes) -> LineRoute {
         match inspect(&line) {
             ServerMessage::Response(answer) => self.answer(&answer, &line),
@@ -218,7 +217,7 @@ impl Routing {
                 self.place(line, false);
                 LineRoute::Placed
             }
-            // Whether the other side is there, the gate can say itself, and at once.
+            // The gateway can respond to a ping itself, without delay.
             ServerMessage::Request { id, method } if method == "ping" => {
                 let id = id.token();
                 let alive = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{{}}}}"#);
@@ -244,7 +243,7 @@ impl Routing {
         self.listener.as_ref().filter(|to| !to.is_closed())
     }
 
-    /// The last question that a message of the program's own may concern.
+    /// The newest open request to which a server-initiated message may be routed.
     fn newest(&self, asks: bool) -> Option<&PendingRequest> {
         self.open.iter().rev().find(|open| open.may_ask || !asks)
     }
@@ -256,7 +255,7 @@ impl Routing {
                 let is_it = |open: &PendingRequest| Some(open.number) == number;
                 self.open.iter().position(is_it)
             }
-            // For a message that the program could not read: only with one open is it known whose.
+            // A parse error has no ID. It can be attributed only if exactly one request is open.
             None => (self.open.len() == 1 && !self.gave_up).then_some(0),
         };
         let Some(at) = at else {
@@ -272,8 +271,8 @@ impl Routing {
         LineRoute::Placed
     }
 
-    /// A message that answers nothing: to the question that it names, else to the newest that it
-    /// may concern, else to who listens, else it is kept.
+    /// Routes a message that is not a response: to the request that it names, or else to the newest
+    /// eligible request, or else to the listener. Otherwise it is buffered.
     fn place(&mut self, line: Bytes, asks: bool) {
         let (named, line) = self.in_clients_words(line);
         let open = match named {
@@ -300,7 +299,7 @@ impl Routing {
         }
     }
 
-    /// The question that a message names, and the message as that question's client has to read it.
+    /// The request that a message names, and the message with that client's own ID or token.
     fn in_clients_words(&self, line: Bytes) -> (Option<u64>, Bytes) {
         let names = IdPositions::of(&line);
         let told = names.progress.and_then(|part| {
@@ -313,7 +312,7 @@ impl Routing {
             let number = number(part.get())?;
             let open = self.open.iter().find(|open| open.number == number)?;
             let token = open.id.token();
-            // As the program writes it: some make a text of a number.
+            // Keep the server's JSON type, because some servers turn a number into a string.
             let is_made_text = part.get().starts_with('"') && !token.starts_with('"');
             let token = if is_made_text {
                 format!("\"{token}\"")
@@ -369,7 +368,7 @@ mod tests {
         format!(r#"{{"id":{number},"result":{{}}}}"#)
     }
 
-    /// The next message that is no answer.
+    /// The next message that is not a response.
     fn event(messages: &mut mpsc::Receiver<ProgramMessage>) -> Option<Bytes> {
         match messages.try_recv() {
             Ok(ProgramMessage::Event(line, _room)) => Some(line),
@@ -384,7 +383,7 @@ mod tests {
         }
     }
 
-    /// Two clients of one grant count alike, and share a process.
+    /// Two clients of one grant use the same IDs, and share a process.
     #[test]
     fn an_answer_goes_to_its_question_with_the_id_that_its_client_gave() {
         let mut routing = Routing::new(Era::Legacy);
@@ -403,14 +402,14 @@ mod tests {
             say(&mut routing, "Server running on stdio"),
             LineRoute::Nothing
         );
-        // Some servers make texts of all ids.
+        // Some servers turn all IDs into strings.
         let answer = format!(r#"{{"result":{{}},"id":"{}"}}"#, two.number);
         assert_eq!(say(&mut routing, &answer), LineRoute::Placed);
         assert_eq!(
             last(&mut two.messages).expect("its answer"),
             r#"{"result":{},"id":1}"#
         );
-        // An error without an id can only be the one question's.
+        // An error without an ID can only be for the one open request.
         assert!(one.messages.try_recv().is_err());
         let error = r#"{"id":null,"error":{"code":-32700}}"#;
         assert_eq!(say(&mut routing, error), LineRoute::Placed);
@@ -431,7 +430,7 @@ mod tests {
         assert_eq!(event(&mut one.messages).expect("told"), told(r#""a""#));
         say(&mut routing, &result(one.number));
         assert!(last(&mut one.messages).is_some());
-        // It began a task, whose progress is for who listens.
+        // The call started a task, whose progress goes to the listener.
         let mut listener = routing.listen();
         say(&mut routing, &of_one);
         assert_eq!(event(&mut listener).expect("told"), told(r#""a""#));
@@ -487,11 +486,11 @@ mod tests {
             LineRoute::Nothing | LineRoute::Placed => false,
         };
         assert!(denied(say(&mut routing, ask)), "nothing is let through");
-        // While a list is read nobody can be asked anything.
+        // While a list is being read, its client cannot respond to requests.
         let list = r#"{"id":2,"method":"tools/list"}"#;
         let mut list = asked(&mut routing, TOOLS_LIST, list);
         assert!(denied(say(&mut routing, ask)));
-        // On a stream the policy is asked there.
+        // With a listener, the policy is checked on the listener's stream.
         drop(routing.listen());
         assert!(denied(say(&mut routing, ask)), "who listened has gone");
         let mut listener = routing.listen();
@@ -501,7 +500,7 @@ mod tests {
         assert!(list.messages.try_recv().is_err());
     }
 
-    /// Nobody could answer: the protocol has no such messages any more.
+    /// No client could respond, because the modern protocol has no server requests.
     #[test]
     fn a_modern_server_that_asks_hears_no_at_once() {
         let mut routing = Routing::new(Era::Modern);

@@ -25,85 +25,82 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::hide_dir::hide;
 
-/// Between two looks at what the program takes.
+/// The interval between checks of the server's resource usage.
 const USAGE_CHECK_EVERY: Duration = Duration::from_millis(250);
-/// For the program to end when it is told to.
+/// How long the server gets to exit after `SIGTERM`.
 const PROGRAM_ENDS_WITHIN: Duration = Duration::from_secs(2);
-/// Processes of one program, itself included.
+/// The most processes of one server, including itself.
 const PROCESSES_MAX: usize = 256;
-/// Files that it may have open.
+/// The most files that the server may have open.
 const FILES_MAX: u64 = 4096;
-/// Bytes of one file that it writes.
+/// The size limit for a file that the server writes.
 const FILE_BYTES_MAX: u64 = 4 << 30;
-/// What every program may write to.
+/// The devices that every server may write to.
 const DEVICES: [&str; 4] = ["/dev/null", "/dev/full", "/dev/zero", "/dev/tty"];
 
-/// A program, and what it may do.
+/// A stdio server's command and its sandbox settings.
 #[derive(Debug)]
 pub struct Confine {
-    /// Its own folder
+    /// The server's own folder.
     pub own: PathBuf,
-    /// The folder that it must not see
+    /// The folder that the server must not see.
     pub private: PathBuf,
-    /// Bytes of memory
+    /// The memory limit in bytes.
     pub memory: usize,
-    /// Another folder that it may write to
+    /// Other folders that the server may write to.
     pub writes: Vec<PathBuf>,
-    /// Let it do all that this user may
+    /// Gives the server all of this user's permissions.
     pub unconfined: bool,
-    /// Only say whether the node's directory can be hidden here
+    /// Only checks whether this system can hide the data directory.
     pub can_hide: bool,
-    /// The program and its arguments
+    /// The executable and its arguments.
     pub command: Vec<String>,
 }
 
-/// Why a program is not run, or runs no longer.
+/// Why a stdio server was not started, or was stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfineError {
-    /// The kernel lacks Landlock, or has it off.
+    /// The kernel lacks Landlock, or has it disabled.
     #[error(
         "this kernel cannot sandbox stdio servers; use a kernel with Landlock (Linux 5.13 or \
          later), or set `[stdio] mode = \"unconfined\"`"
     )]
     Kernel(#[source] RulesetError),
-    /// It would open the node's directory.
+    /// A writable folder would expose the data directory.
     #[error(
         "`{}` contains the node's data directory or is inside it; choose another path",
         path.display()
     )]
     Folder {
-        /// What was to be written to.
         path: PathBuf,
     },
-    /// Too little is left for the book.
+    /// Too little disk space is left for the audit log.
     #[error("the stdio server filled the disk that stores the audit log")]
     Disk,
-    /// Nothing to make up for by other means.
+    /// The `can_hide` check failed.
     #[error("this system does not allow hiding the data directory from a stdio server")]
     Hidden,
-    /// Too much memory.
+    /// The server exceeded its memory limit.
     #[error("the stdio server used more than {bytes} bytes of memory")]
     Memory {
-        /// What it may have.
+        /// The limit.
         bytes: usize,
     },
-    /// Too many processes.
+    /// The server exceeded its process limit.
     #[error("the stdio server started more than {PROCESSES_MAX} processes")]
     Processes,
     /// The command does not exist or is not executable.
     #[error("cannot start `{}`; check the path and its permissions", command.display())]
     Command {
-        /// The server's command.
         command: PathBuf,
-        /// The operating system's reason.
         source: std::io::Error,
     },
-    /// The system refuses.
+    /// A system call failed.
     #[error("cannot run the stdio server")]
     System(#[from] std::io::Error),
 }
 
-/// Runs the program to its end.
+/// Runs and supervises the server until it ends.
 pub fn confine(confine: &Confine) -> Result<(), ConfineError> {
     let (program, arguments) = confine
         .command
@@ -117,7 +114,7 @@ pub fn confine(confine: &Confine) -> Result<(), ConfineError> {
         (Resource::Nofile, FILES_MAX),
         (Resource::Fsize, FILE_BYTES_MAX),
     ] {
-        // A lower limit that stands already is as good.
+        // This fails if a lower limit is already set, which is just as good.
         let limit = Rlimit {
             current: Some(most),
             maximum: Some(most),
@@ -126,7 +123,7 @@ pub fn confine(confine: &Confine) -> Result<(), ConfineError> {
     }
     if !confine.unconfined {
         for path in &confine.writes {
-            // What is not there opens nothing.
+            // A path that does not exist exposes nothing.
             let real = path.canonicalize().unwrap_or_else(|_| path.clone());
             if confine.private.starts_with(&real) || real.starts_with(&confine.private) {
                 return Err(ConfineError::Folder { path: path.clone() });
@@ -169,10 +166,10 @@ fn required_rules() -> Result<Ruleset, RulesetError> {
         .handle_access(AccessFs::from_all(ABI::V1))
 }
 
-/// Takes from this process, and all that it starts, what a server's program has no use for: also
-/// the right to mount, by which it would find what is hidden.
+/// Removes the rights that a server does not need from this process and its descendants. That
+/// includes the right to mount, which could reveal the hidden directory.
 fn restrict(confine: &Confine, hidden: bool) -> Result<(), RulesetError> {
-    // Newer kernels are asked for more, and older ones give what they have.
+    // Request the newest restrictions. Older kernels apply those that they support.
     let newest = ABI::V6;
     let rules = required_rules()?
         .set_compatibility(CompatLevel::BestEffort)
@@ -195,7 +192,7 @@ fn restrict(confine: &Confine, hidden: bool) -> Result<(), RulesetError> {
                 .chain([confine.own.clone()])
                 .map(|path| (path, AccessFs::from_all(newest))),
         );
-    // What is not there, or cannot be opened by this user, needs no rule.
+    // A path that does not exist, or that this user cannot open, needs no rule.
     let rule = |(path, access): (PathBuf, _)| {
         let is_file = path.is_file() || DEVICES.iter().any(|device| path == Path::new(device));
         let folder = PathFd::new(path).ok()?;
@@ -210,8 +207,8 @@ fn restrict(confine: &Confine, hidden: bool) -> Result<(), RulesetError> {
     Ok(())
 }
 
-/// Everything on this machine but `private`: the neighbours of it and of each folder above it.
-/// Landlock knows only what is allowed.
+/// Paths that cover everything except `private`: its siblings, and those of each of its ancestors.
+/// Landlock has only allow rules.
 fn beside(private: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for inner in private.ancestors() {
@@ -228,8 +225,8 @@ fn beside(private: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The folder around the node's own, if it holds anything else: what is made there later, a program
-/// does not see where the node's directory cannot be hidden.
+/// The parent of the data directory, if it contains anything else. If the data directory cannot be
+/// hidden, a server does not see files that are created there later.
 pub(super) fn shared_folder(private: &Path) -> Option<&Path> {
     let outer = private.parent()?;
     let mut entries = fs::read_dir(outer).ok()?.flatten();
@@ -237,7 +234,7 @@ pub(super) fn shared_folder(private: &Path) -> Option<&Path> {
     is_shared.then_some(outer)
 }
 
-/// Returns when the program is to run no longer; an error says what it did.
+/// Returns when the server must stop or has exited. An error names the limit that it exceeded.
 async fn look_after(
     program: Pid,
     node: Option<Pid>,
@@ -263,14 +260,14 @@ async fn look_after(
                 }
             }
         }
-        // The node is gone: whoever is the parent now wants nothing of the program.
+        // A different parent means that the node is gone, so the server is no longer needed.
         if reap(program) || getppid() != node {
             return Ok(());
         }
     }
 }
 
-/// Buries what has ended. True: the program itself is among it.
+/// Reaps exited processes. Returns whether the server itself was among them.
 fn reap(program: Pid) -> bool {
     let mut ended = false;
     while let Ok(Some((pid, _status))) = wait(WaitOptions::NOHANG) {
@@ -279,7 +276,7 @@ fn reap(program: Pid) -> bool {
     ended
 }
 
-/// Ends the program and all that it has started.
+/// Stops the server and all of its descendants.
 async fn end_all(program: Pid) {
     let begin = tokio::time::Instant::now();
     loop {
@@ -294,10 +291,10 @@ async fn end_all(program: Pid) {
             Signal::KILL
         };
         for pid in all {
-            // An error says that it is gone already.
+            // An error means that the process is already gone.
             kill_process(pid, signal).unwrap_or_default();
         }
-        // Those that are told once more have had some time; those that are killed, none.
+        // Allow time to react to `SIGTERM`. `SIGKILL` needs none.
         let pause = if signal == Signal::TERM {
             USAGE_CHECK_EVERY
         } else {
@@ -307,8 +304,8 @@ async fn end_all(program: Pid) {
     }
 }
 
-/// All processes below this one. What detaches itself comes back here, since this process takes
-/// in orphans.
+/// All descendants of this process. That includes detached ones, because this process is their
+/// subreaper.
 fn family(program: Pid) -> Vec<Pid> {
     let mut all = Vec::new();
     let mut parents = vec![rustix::process::getpid()];
@@ -324,7 +321,7 @@ fn family(program: Pid) -> Vec<Pid> {
             }
         }
     }
-    // A kernel that lists no children still shows the program.
+    // Some kernels do not list children, but still show the server's process.
     if all.is_empty() && fs::exists(format!("/proc/{}", program.as_raw_nonzero())).unwrap_or(false)
     {
         all.push(program);
@@ -332,7 +329,7 @@ fn family(program: Pid) -> Vec<Pid> {
     all
 }
 
-/// Bytes that a process has in memory, but for what it shares.
+/// The resident memory of a process in bytes, without shared pages.
 fn memory(pid: Pid) -> usize {
     let pages = fs::read_to_string(format!("/proc/{}/statm", pid.as_raw_nonzero()));
     let pages = pages.unwrap_or_default();
@@ -346,8 +343,8 @@ fn memory(pid: Pid) -> usize {
     resident.saturating_sub(shared).saturating_mul(page_size())
 }
 
-/// Whether less is free than the node's own reserve and as much again: the node refuses calls
-/// below its reserve, and a program must not bring it there.
+/// Whether less than twice the node's default disk reserve is free. The node rejects calls below
+/// its reserve, and a stdio server must not bring it there.
 fn is_nearly_full(own: &Path) -> bool {
     let Ok(disk) = statvfs(own) else {
         return false;

@@ -2,28 +2,27 @@
 
 use std::time::Duration;
 
-/// Whether a node runs programs: by default an admin token alone can start nothing on it.
+/// Whether a node runs stdio servers. Off by default, so an admin token alone can start nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ProgramMode {
-    /// Only where the kernel keeps them from the node's files.
+    /// Only in a sandbox, in which the kernel protects the node's files.
     Confined,
-    /// None.
+    /// Stdio servers are disabled.
     #[default]
     Off,
-    /// With all that the node's own user may do: its keys, too.
+    /// With all permissions of the node's user, including access to its keys.
     Unconfined,
 }
 
-/// Servers that this node runs itself (`server add --stdio`).
+/// The settings for servers that this node runs itself (`server add --stdio`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Programs {
-    /// Whether there are any.
     pub mode: ProgramMode,
-    /// Processes of servers at once; each may have processes of its own.
+    /// The most concurrent server processes. Each may have child processes.
     pub processes: usize,
-    /// Bytes of memory of one, its own processes included.
+    /// The memory limit of one server in bytes, including its child processes.
     pub memory: usize,
-    /// One that nobody has asked for so long is ended.
+    /// A server that is idle for this long is stopped.
     pub idle: Duration,
 }
 
@@ -39,7 +38,7 @@ impl Default for Programs {
 }
 
 impl ProgramMode {
-    /// Its word in the configuration.
+    /// The mode's name in the configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::Confined => "confined",
@@ -48,7 +47,7 @@ impl ProgramMode {
         }
     }
 
-    /// The mode of that word.
+    /// Parses a mode's name.
     pub fn named(text: &str) -> Option<Self> {
         [Self::Confined, Self::Off, Self::Unconfined]
             .into_iter()

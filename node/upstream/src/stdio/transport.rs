@@ -14,31 +14,31 @@ use tokio_util::task::TaskTracker;
 use crate::clock::{Clock, Moment};
 use crate::{NotSent, Outgoing, Pool, Target, within};
 
-/// Lines that wait for a program to read.
+/// The most lines that are queued for a server's stdin.
 const LINES_MAX: usize = 64;
-/// For a server to say that it has taken a message; the answer itself comes on the stream.
+/// The timeout for a server to acknowledge a message. The response itself comes on the stream.
 const TAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// Bytes of that word.
+/// The size limit for that acknowledgment.
 const TAKEN_BYTES_MAX: usize = 64 << 10;
 
-/// See the module.
+/// The channel on which a per-session server receives messages.
 #[derive(Debug)]
 pub(super) enum InputChannel {
     Lines(mpsc::Sender<StdinLine>),
     Posts(Arc<Posts>),
 }
 
-/// A message on its way to stdin.
+/// A message that is queued for stdin.
 #[derive(Debug)]
 pub(super) struct StdinLine {
     bytes: Vec<u8>,
     by: Moment,
-    /// Told right before the first byte. Closed: nobody wants it written any more. None: nobody
-    /// waits to hear of it.
+    /// Notified just before the first byte is written. If it is closed, the line is no longer
+    /// wanted. `None` if no caller waits.
     begins: Option<oneshot::Sender<()>>,
 }
 
-/// Where a server of 2024-11-05 takes messages.
+/// The message endpoint of an HTTP+SSE server (protocol 2024-11-05).
 #[derive(Debug)]
 pub(super) struct Posts {
     pub(super) pool: Pool,
@@ -46,12 +46,12 @@ pub(super) struct Posts {
     pub(super) headers: HeaderMap,
     pub(super) clock: Clock,
     pub(super) tasks: TaskTracker,
-    /// Cancelled when a message is not taken: its answer would be waited for in vain.
+    /// Cancelled when a message is not accepted, because its response would never arrive.
     pub(super) end: CancellationToken,
 }
 
 impl InputChannel {
-    /// To a process's stdin, until it is to end.
+    /// A channel that writes to a process's stdin until `end` is cancelled.
     pub(super) fn to(
         stdin: ChildStdin,
         end: CancellationToken,
@@ -63,7 +63,7 @@ impl InputChannel {
         Self::Lines(lines)
     }
 
-    /// Gives a message on, its first byte before `by` or not at all.
+    /// Sends a message. Nothing is sent if the first byte cannot go out before `by`.
     pub(super) async fn tell(
         &self,
         body: &[u8],
@@ -90,14 +90,14 @@ impl InputChannel {
             Ok(None) if end.is_cancelled() => Err(NotSent::HandedBack { connections: 1 }),
             Ok(None) => Err(NotSent::DeadlinePassed),
             Err(_late) => {
-                // It begins no more; or it has begun in this very moment, and says so.
+                // After `close` the write cannot begin. Check whether it began just before.
                 begun.close();
                 begun.try_recv().map_err(|_never| NotSent::DeadlinePassed)
             }
         }
     }
 
-    /// Gives a message on if there is room. Nobody waits to hear of it.
+    /// Sends a message if there is room, without waiting for it to be written.
     pub(super) fn mention(&self, body: &[u8], by: Moment) {
         match self {
             Self::Lines(lines) => {
@@ -147,7 +147,7 @@ impl Posts {
     }
 }
 
-/// A message as one line: in JSON line ends stand between tokens only, where a space means as much.
+/// A message as one line. JSON has line breaks only between tokens, where a space is equivalent.
 pub fn one_line(body: &[u8]) -> Vec<u8> {
     let ends_line = |byte: u8| matches!(byte, b'\n' | b'\r');
     let plain = body
@@ -156,7 +156,7 @@ pub fn one_line(body: &[u8]) -> Vec<u8> {
     plain.chain([b'\n']).collect()
 }
 
-/// Writes lines whole, one after the other, until the process is to end.
+/// Writes complete lines in order, until `end` is cancelled.
 async fn write(
     mut stdin: ChildStdin,
     mut waiting: mpsc::Receiver<StdinLine>,

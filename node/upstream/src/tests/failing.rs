@@ -56,7 +56,7 @@ async fn a_metadata_address_is_forbidden() {
     );
 }
 
-/// A listener whose queue is full: the kernel drops what else knocks.
+/// A listener whose backlog is full, so that the kernel drops further connection attempts.
 async fn deaf() -> (TcpListener, Vec<TcpStream>, Target) {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket
@@ -96,8 +96,8 @@ async fn the_connect_deadline_ends_a_connect() {
     );
 }
 
-/// The server closes its half at once and counts what comes nevertheless: whatever the race comes
-/// to, "not sent" is never said of a byte that came.
+/// The server closes its half at once, and counts the bytes that still arrive. However the race
+/// ends, the pool never reports "not sent" if a byte arrived.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn not_sent_is_never_said_of_a_byte_that_came() {
     for _ in 0..200 {
@@ -133,7 +133,7 @@ async fn not_sent_is_never_said_of_a_byte_that_came() {
     }
 }
 
-/// Servers that take the request, or its beginning, and then end: sent, broken, never again.
+/// If a server fails after receiving all or part of a request, the request is not retried.
 #[tokio::test]
 async fn a_request_that_began_is_never_sent_again() {
     #[derive(Clone, Copy, Debug)]
@@ -307,7 +307,7 @@ async fn shut(gate: &SendGuard) -> Shut {
     std::future::poll_fn(|cx| gate.poll_shut(cx)).await
 }
 
-/// The moments between the last check and the kernel: a driver that comes late writes nothing.
+/// A driver that runs late, after the pool's last deadline check, must write nothing.
 #[tokio::test]
 async fn the_gate_lets_no_first_byte_pass_after_the_deadline() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");

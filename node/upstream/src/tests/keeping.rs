@@ -8,7 +8,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::*;
 
-/// Answers each request with `reply`, for as long as the client asks.
+/// Responds to each request with `reply`, until the client closes the connection.
 async fn answer_all(mut stream: TcpStream, seen: Arc<Seen>, reply: &'static [u8]) {
     while read_request(&mut stream, &seen).await.is_some() {
         if stream.write_all(reply).await.is_err() {
@@ -130,8 +130,8 @@ async fn the_request_on_the_wire_is_framed_by_us_alone() {
     assert_eq!(lines[1..], expected);
 }
 
-/// Node closes idle connections after 5 s; here at once. The close is known to have happened, so
-/// the next request must notice it and take another connection, and lose nothing.
+/// Node.js closes idle connections after 5 s, and this server does so at once. The close has
+/// happened before the next request, which must notice it and succeed on another connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_that_the_server_closed_idle_costs_no_request() {
     for reset in [false, true] {
@@ -163,7 +163,7 @@ async fn a_connection_that_the_server_closed_idle_costs_no_request() {
     }
 }
 
-/// As proxies do that tire of waiting. Taken for the next request's reply, it would be a lie.
+/// Proxies send a 408 on idle connections. It must not be taken for the next request's response.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_server_says_unasked_is_nobodys_reply() {
     let bench = Bench::new();

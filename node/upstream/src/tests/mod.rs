@@ -29,7 +29,7 @@ const SHORT: Duration = Duration::from_millis(60);
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 
-/// What reached a server.
+/// Counts of what a server has received.
 #[derive(Debug, Default)]
 struct Seen {
     connections: AtomicUsize,
@@ -115,7 +115,7 @@ impl Bench {
         self.pool.send(target, post("hello"), soon(LONG)).await
     }
 
-    /// Sends and reads the whole reply.
+    /// Sends a request and reads the whole response.
     async fn exchange(&self, target: &Target) -> Result<Bytes, Broken> {
         let sent = self.send(target).await.expect("sent");
         let response = sent.response(soon(LONG)).await?;

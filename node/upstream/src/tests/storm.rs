@@ -11,10 +11,10 @@ use super::*;
 const CLIENTS: usize = 16;
 const REQUESTS: usize = 60;
 
-/// What a server did with a request, by the request's own name.
+/// How often the server has received each request, by the request's name.
 type Book = Arc<Mutex<HashMap<String, usize>>>;
 
-/// Numbers that are the same in each run.
+/// A deterministic pseudo-random number.
 fn mixed(seed: usize) -> usize {
     let mut x = u64::try_from(seed)
         .expect("fits")
@@ -119,7 +119,7 @@ async fn every_answer_agrees_with_what_the_server_saw() {
         "sent twice: {book:?}"
     );
     let tally = *tally.lock().expect("no panic");
-    // All of it happened, or this test has shown nothing.
+    // Both successes and failures must have occurred, or the test proves nothing.
     assert!(tally[1] > CLIENTS * REQUESTS / 2, "{tally:?}");
     assert!(tally[2] > 0, "{tally:?}");
 }

@@ -1,5 +1,5 @@
-//! The same over TLS. The certificate is for `localhost`, from a root made for these tests alone,
-//! valid until 2126.
+//! Tests of the pool over TLS. The certificate is for `localhost`, from a root made for these tests
+//! alone, valid until 2126.
 
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -36,7 +36,7 @@ fn trusting(limits: PoolLimits) -> Bench {
     }
 }
 
-/// A TLS server that answers up to `requests` on each connection and then closes it.
+/// A TLS server that serves up to `requests` requests on each connection and then closes it.
 async fn server(bench: &Bench, requests: usize) -> (Target, Arc<Seen>) {
     let acceptor = acceptor();
     let (target, seen) = bench
@@ -132,7 +132,7 @@ async fn a_silent_handshake_ends_at_the_admit_deadline() {
     assert!(matches!(result, Err(NotSent::DeadlinePassed)), "{result:?}");
 }
 
-/// After the farewell of TLS a request would go into the void.
+/// A request that is sent after TLS `close_notify` would be lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_said_farewell_costs_no_request() {
     let bench = trusting(PoolLimits::default());

@@ -7,7 +7,7 @@ use crate::clock::Clock;
 use crate::secret::{Reference, Secrets};
 use crate::{ConnectFailure, ConnectRules, NotSent, PoolLimits, Target};
 
-/// A server whose address is the gate's would let a grant in through another one's door.
+/// A server at the gateway's own address would let one grant make calls as another.
 #[tokio::test]
 async fn the_gate_is_no_server_of_its_own() {
     let outside = Bench::new();
@@ -65,7 +65,7 @@ async fn what_leaves_this_machine_goes_through_the_proxy() {
         Err(NotSent::Connect(ConnectFailure::Proxy { status: 403 }))
     );
     assert!(status, "{refused:?}");
-    // What it would find for a name nobody here can say; a literal is judged as ever.
+    // The address that the proxy resolves cannot be checked. A literal address is checked as usual.
     let networks = || vec!["10.0.0.0/8".parse().expect("a network")];
     for far in [
         url("http://mcp.example:8080/mcp").within(networks()),
@@ -76,7 +76,7 @@ async fn what_leaves_this_machine_goes_through_the_proxy() {
         assert!(unplaced, "{refused:?}");
     }
     assert_eq!(seen.connections(), 2);
-    // This machine is not outside.
+    // Loopback addresses bypass the proxy.
     let (near, _seen) = outside
         .server(|_, mut stream, seen| async move {
             read_request(&mut stream, &seen).await;
@@ -156,9 +156,9 @@ async fn a_server_that_is_never_reached_is_left_alone_for_a_while() {
         }
     }
     assert_eq!(resting, 3);
-    // Others are not.
+    // Other servers are not affected.
     assert!(bench.send(&target).await.is_ok());
-    // Somebody listens again: the next try after the rest finds out.
+    // The port is open again, which the first attempt after the backoff discovers.
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", gone.port())).await;
     let listener = listener.expect("the port is free still");
     let accepted = bench.tasks.spawn(async move { listener.accept().await });

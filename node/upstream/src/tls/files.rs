@@ -20,9 +20,7 @@ const END: &str = "-----END CERTIFICATE-----";
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use `{}`: {fault}", path.display())]
 pub struct TlsFileError {
-    /// The file.
     pub path: PathBuf,
-    /// What is wrong with it.
     pub fault: TlsFileFault,
 }
 
@@ -32,10 +30,8 @@ pub enum TlsFileFault {
     /// Missing, or not readable.
     #[error("{0}; check that the file exists and that this user may read it")]
     Read(io::Error),
-    /// Over the limit.
     #[error("it is larger than 4 MiB; give a PEM file")]
     TooLarge,
-    /// No content.
     #[error("it is empty; give a PEM file")]
     Empty,
     /// It has expired, or is not valid yet.

@@ -15,7 +15,7 @@ use super::files::{self, TlsFileError, TlsFileFault};
 /// A certificate chain with its private key. Cheap to clone.
 #[derive(Clone)]
 pub struct ClientIdentity {
-    /// Of the certificates. Connections are shared only by equal identities.
+    /// The hash of the certificates. Only equal identities share connections.
     digest: blake3::Hash,
     certified: Arc<CertifiedKey>,
 }

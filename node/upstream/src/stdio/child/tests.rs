@@ -7,7 +7,7 @@ use tollbook_state::command::{GrantId, ServerId};
 
 use super::*;
 
-/// Proxies close connections on which nothing comes for a minute.
+/// Proxies close connections that are idle for a minute.
 #[tokio::test(start_paused = true)]
 async fn a_long_call_becomes_a_stream_that_ends_with_its_answer() {
     let (lines, _written) = mpsc::channel(1);
