@@ -9,19 +9,19 @@ use tollbook_audit::check::Check;
 use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_audit::layout::{SEGMENTS, segment_name};
 
-/// Why a segment is not in the archive. Nothing may be pruned then.
+/// The reason why a segment could not be archived. Nothing may be pruned after this error.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// The archive has other bytes under a segment's name.
+    /// The archive has a file with the segment's name but different contents.
     #[error(
         "`{}` differs from this node's segment; if it is from another audit log, such as the one \
          before a restore, set `archive.dir` to an empty folder", .0.display()
     )]
     Differs(PathBuf),
-    /// The archive is the log itself.
+    /// The archive is inside the data directory.
     #[error("`archive.dir` must be outside the data directory")]
     Inside,
-    /// A file or folder.
+    /// An I/O operation on this file or folder failed.
     #[error("cannot write `{}`; check that the archive is mounted and has room", .0.display())]
     Io(PathBuf, #[source] io::Error),
     /// The node's own segment is damaged.
@@ -30,8 +30,8 @@ pub enum ArchiveError {
 }
 
 /// Makes sure that the archive has every segment of a data directory below `before`. Each is
-/// verified, copied, synced, and read back. Several nodes can share one archive. `goes_on` is asked
-/// before each segment. Blocks.
+/// verified, copied, synced, and read back. Several nodes can share one archive. `goes_on` is
+/// called before each segment, and aborts the work by returning false. Blocks.
 pub fn archive(
     data: &Path,
     archive: &Path,
@@ -66,7 +66,7 @@ pub fn archive(
             verify(data, first, next)?;
             copy_whole(&source, &copy).map_err(failed(&copy))?;
         }
-        // A crash here, or another node's, can leave a name that is not on disk yet.
+        // A crash of this or another node can leave a directory entry that is not synced yet.
         dir::sync_parents(&copy).map_err(failed(&copy))?;
         if !is_same(&source, &copy).map_err(failed(&copy))? {
             return Err(ArchiveError::Differs(copy));
@@ -89,7 +89,8 @@ fn verify(data: &Path, first: u64, next: u64) -> Result<(), ArchiveError> {
     }
 }
 
-/// A failure leaves nothing. A crash leaves a hidden file, which no reader takes for a segment.
+/// Copies a file atomically. A failure leaves nothing behind. A crash leaves a hidden file, which
+/// no reader mistakes for a segment.
 fn copy_whole(source: &Path, copy: &Path) -> io::Result<()> {
     let mut source = File::open(source)?;
     let mut unfinished = tempfile::NamedTempFile::new_in(copy.parent().unwrap_or(copy))?;

@@ -16,9 +16,9 @@ use tollbook_audit::dir::Records;
 
 use self::extract::{CopiedEvent, EventExtractor, in_value};
 
-/// Of one line, or of a file that is one JSON document.
+/// The size limit for one line, or for a file that is a single JSON document.
 const TEXT_BYTES_MAX: u64 = 256 << 20;
-/// Ranges that a report lists for each kind of difference.
+/// The most ranges that a report lists for each kind of difference.
 const RANGES_MAX: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,13 +28,13 @@ enum CopyStatus {
     Changed,
 }
 
-/// The records of a log, and what a copy has of each.
+/// The records of an audit log, and whether a SIEM's copy has each of them unchanged.
 #[derive(Debug)]
 pub struct CopyComparison {
     log: String,
-    /// With a random key, so that nobody can prepare a change that has the same hash.
+    /// Randomly keyed, so that an attacker cannot prepare a change that has the same hash.
     hasher: RandomState,
-    /// The bounds that were asked for.
+    /// The first and last index to compare, if the caller specified them.
     wanted: (Option<u64>, Option<u64>),
     records: Range<u64>,
     hashes: Vec<u64>,
@@ -65,14 +65,13 @@ pub struct CopyReport {
     pub unknown: u64,
     /// Events of another log.
     pub foreign: u64,
-    /// Lines that are no `raw` event.
+    /// Lines that contain no `raw` event.
     pub other_lines: u64,
 }
 
-/// Some records.
+/// A set of record indexes.
 #[derive(Debug, Default, Serialize)]
 pub struct RecordSet {
-    /// How many there are.
     pub count: u64,
     /// The first and the last index of each run, for the first 1,000 runs.
     pub ranges: Vec<(u64, u64)>,
@@ -90,7 +89,8 @@ impl RecordSet {
 }
 
 impl CopyComparison {
-    /// Reads the records of the log with the ID `log`, from and to these indexes if they are given.
+    /// Reads the records of the audit log with the ID `log`. `wanted` optionally gives the first
+    /// and last index.
     pub fn new(dir: &Path, log: String, wanted: (Option<u64>, Option<u64>)) -> io::Result<Self> {
         let (hasher, mut hashes, mut first) = (RandomState::new(), Vec::new(), None);
         for read in Records::open(dir, wanted.0.unwrap_or(0))? {
@@ -189,7 +189,8 @@ impl CopyComparison {
         }
     }
 
-    /// Without a bound, the comparison begins or ends with the copy.
+    /// Returns the report. Where no bound was given, the comparison begins or ends with the copy's
+    /// first or last record.
     #[must_use]
     pub fn finish(self) -> CopyReport {
         let (mut report, statuses) = (self.report, &self.statuses);
@@ -220,7 +221,7 @@ impl CopyComparison {
     }
 }
 
-/// Without a byte order mark and the end of the line.
+/// Strips a byte order mark and trailing whitespace.
 fn trimmed(line: &[u8]) -> &[u8] {
     line.strip_prefix(b"\xef\xbb\xbf")
         .unwrap_or(line)

@@ -13,7 +13,7 @@ use tollbook_upstream::http_time::retry_after;
 use tollbook_upstream::tls::{PrivateCa, explain_handshake};
 use tollbook_upstream::{ConnectFailure, NotSent, Outgoing, Pool, Target, with_causes};
 
-/// For one request and its response, or for one write.
+/// The timeout for one request and its response, or for one write.
 pub(crate) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 256 << 10;
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(10);
@@ -28,12 +28,11 @@ pub struct DeliveryError {
     message: String,
     /// The receiver's status, if it responded.
     pub status: Option<StatusCode>,
-    /// How long the receiver asks to be left alone.
+    /// How long the receiver asks the sender to wait before a retry.
     pub retry_after: Option<Duration>,
 }
 
 impl DeliveryError {
-    /// An error with this message.
     pub fn new(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -42,7 +41,7 @@ impl DeliveryError {
         }
     }
 
-    /// What failed, followed by an error and its causes.
+    /// Builds the message from `what`, followed by `error` and its causes.
     pub fn caused(what: &str, error: &dyn std::error::Error) -> Self {
         Self::new(format!("{what}: {}", with_causes(error)))
     }
@@ -51,20 +50,18 @@ impl DeliveryError {
 /// Connects to receivers. Clones share their connections.
 #[derive(Clone, Debug)]
 pub struct ReceiverClient {
-    /// Separate from the pool for upstream servers, so a slow receiver takes nothing from calls.
+    /// Separate from the pool for upstream servers, so that a slow receiver cannot delay calls.
     pub pool: Pool,
     /// The CAs for receivers that have none of their own.
     pub trust: Arc<ClientConfig>,
-    /// The node's clock.
     pub clock: Clock,
 }
 
 /// A receiver's response.
 #[derive(Debug)]
 pub struct ReceiverResponse {
-    /// Its status.
     pub status: StatusCode,
-    /// Empty if it is too large or breaks off.
+    /// Empty if the body is too large or incomplete.
     pub body: Bytes,
     pub(crate) headers: HeaderMap,
     retry_after: Option<Duration>,
@@ -143,7 +140,7 @@ impl ReceiverResponse {
     }
 }
 
-/// Reads a receiver's HTTP URL. `ca` has the only CAs that are trusted for it.
+/// Parses a receiver's HTTP URL. If `ca` is given, only its CAs are trusted for the receiver.
 pub fn receiver_target(url: &str, ca: Option<&str>) -> Result<Target, DeliveryError> {
     if url::Url::parse(url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some())
     {
@@ -173,7 +170,7 @@ pub(crate) fn private_ca(pem: Option<&str>) -> Result<Option<PrivateCa>, Deliver
     ca.map_err(|error| DeliveryError::caused("the CA certificates cannot be used", &error))
 }
 
-/// A header value that is never shown.
+/// Builds a header value that is marked as sensitive, so that it is never printed.
 pub(crate) fn secret_header(parts: &[&[u8]]) -> Result<HeaderValue, DeliveryError> {
     let text = zeroize::Zeroizing::new(parts.concat());
     let value = HeaderValue::from_bytes(&text);

@@ -20,18 +20,18 @@ use self::flat::FlatEvent;
 pub use self::framing::EventFraming;
 use crate::delivery::DeliveryError;
 
-/// Intents that are remembered after an `unknown` or `detached` outcome, which a later one can
-/// replace. The event of an older one names only the call and the grant.
+/// The most intents to remember after an `unknown` or `detached` outcome, which a late outcome can
+/// replace. If the intent has been forgotten, that event names only the call and the grant.
 const UNSETTLED_MAX: usize = 4096;
-/// Records that one batch reads, whether they make events or not.
+/// The most records that one batch reads, whether or not they produce events.
 const BATCH_RECORDS_MAX: u64 = 16_384;
 
 /// Events that are ready to be sent.
 #[derive(Debug)]
 pub struct EventBatch {
-    /// The framed events. It can be empty, because some records make no event.
+    /// The framed events. Can be empty, because some records produce no event.
     pub body: Vec<u8>,
-    /// The export's position once they are delivered.
+    /// The export's position once these events are delivered.
     pub position: DeliveryPosition,
 }
 
@@ -40,7 +40,7 @@ pub struct EventBatch {
 pub struct EventEncoding {
     /// The format of one event.
     pub format: EventFormat,
-    /// What surrounds it.
+    /// How events are delimited.
     pub framing: EventFraming,
     /// The log's ID.
     pub log: String,
@@ -56,7 +56,8 @@ pub struct ExportReader {
     /// The log's ID as a JSON string.
     quoted_log: String,
     records: Option<Records>,
-    /// The next record to read. Those below `sent` are read only for their open calls.
+    /// The next record to read. Records below `sent` are read only to find calls that are still
+    /// open.
     next: u64,
     sent: u64,
     calls: OpenIntents,
@@ -83,7 +84,7 @@ struct RawEvent<'a> {
 }
 
 impl ExportReader {
-    /// Begins where an export stands.
+    /// Creates a reader that resumes at `position`.
     #[must_use]
     pub fn new(dir: PathBuf, encoding: EventEncoding, position: DeliveryPosition) -> Self {
         Self {
@@ -98,7 +99,7 @@ impl ExportReader {
         }
     }
 
-    /// The index of the next record that it reads.
+    /// The index of the next record to read.
     #[must_use]
     pub const fn next_record(&self) -> u64 {
         self.next
@@ -132,7 +133,7 @@ impl ExportReader {
             })?;
             self.next += 1;
         }
-        // A reader that found nothing may wait behind a gap that has been filled since.
+        // A reader that found nothing may be stuck at a gap that has since been filled: drop it.
         self.records = (self.next > first || end <= first).then_some(records);
         let oldest_open = self.calls.by_index.keys().next().copied();
         let position = DeliveryPosition {
@@ -142,7 +143,7 @@ impl ExportReader {
         Ok(EventBatch { body, position })
     }
 
-    /// None: the record is malformed.
+    /// Appends the record's event, if any, to `body`. Returns `None` if the record is malformed.
     fn add(&mut self, index: u64, record: Vec<u8>, body: &mut Vec<u8>) -> Option<()> {
         let is_raw = self.encoding.format == EventFormat::Raw;
         if !is_raw && is_allowed_intent(&record) {

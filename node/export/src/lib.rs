@@ -1,6 +1,6 @@
 //! Everything that a node sends to other systems: metrics, traces, audit events, notifications,
-//! checkpoints and archived segments. This crate has the formats and the protocols. The control
-//! plane decides which node sends, and stores how far it has come.
+//! checkpoints and archived segments. This crate has the formats and the protocols. `node/control`
+//! decides which node sends, and stores the delivery position.
 
 pub mod archive;
 pub mod compare;
@@ -16,7 +16,7 @@ use jiff::Timestamp;
 
 use tollbook_audit::Micros;
 
-/// The version that events and spans name as their producer's.
+/// The producer version in events and spans.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// RFC 3339 in UTC, with six decimals.

@@ -17,7 +17,7 @@ use tollbook_audit::Micros;
 /// One metric.
 #[derive(Debug)]
 pub struct MetricDefinition {
-    /// Without `_total`.
+    /// The name without the `_total` suffix.
     name: &'static str,
     kind: MetricType,
     labels: &'static [&'static str],
@@ -26,7 +26,7 @@ pub struct MetricDefinition {
 
 /// The samples of one request for `/metrics`.
 ///
-/// A label's value must be one of our own words, or the checked name of a server, a node or a
+/// A label's value must be a fixed string, or the validated name of a server, a node or a
 /// destination. It must never be anything that a client chose, and it is not escaped.
 #[derive(Debug, Default)]
 pub struct Scrape(Vec<(&'static MetricDefinition, Vec<ScrapedSeries>)>);

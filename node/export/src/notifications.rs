@@ -1,4 +1,4 @@
-//! Finds what administrators should be told, in the replicated state.
+//! Derives notifications for administrators from the replicated state.
 //!
 //! Each notification has a time on the audit log's clock. A webhook's position is a time too, so
 //! the next leader finds the same notifications that are still unsent. One that has become
@@ -15,24 +15,24 @@ use tollbook_state::{ApprovalStatus, State};
 pub use self::webhook::{Webhook, signing_key};
 use crate::iso_time;
 
-/// How long before its expiry a token is announced.
+/// How long before a token expires its notification is due.
 const EXPIRY_NOTICE_US: u64 = 7 * 86_400_000_000;
-/// Names that one notification lists.
+/// The most names that one notification lists.
 const NAMES_MAX: usize = 10;
-/// Characters of one value.
+/// The most characters of one value.
 const VALUE_CHARS_MAX: usize = 200;
 
 /// One message. It never has a call's arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
-    /// None for a test.
+    /// `None` for a test notification.
     pub kind: Option<NotificationKind>,
-    /// When it happened.
+    /// When the event happened.
     pub time: Micros,
-    /// With the kind, it identifies the notification across retries and nodes.
+    /// Together with the kind, identifies the notification across retries and nodes.
     pub key: String,
     title: &'static str,
-    /// The console page that it links to.
+    /// The console page that the notification links to.
     page: &'static str,
     fields: Vec<(&'static str, String)>,
 }
@@ -70,7 +70,7 @@ impl Notification {
         test.with("user", actor)
     }
 
-    /// One message in place of those for many requests.
+    /// One summary notification that replaces those for many approval requests.
     #[must_use]
     pub fn many_requests(count: usize, time: Micros) -> Self {
         let all = Self {
@@ -80,7 +80,7 @@ impl Notification {
         all.with("requests", &count.to_string())
     }
 
-    /// A server that keeps failing is announced at most once in each hour of the clock.
+    /// A server that keeps failing causes at most one notification per clock hour.
     #[must_use]
     pub fn server_failing(server: &str, time: Micros, cause: &str) -> Self {
         let key = format!("{server} {}", time.0 / 3_600_000_000);
@@ -108,7 +108,7 @@ impl Notification {
     }
 }
 
-/// One short line, in which control and direction characters are visible.
+/// Truncates `text` to one short line, and escapes control and bidirectional characters.
 fn printable(text: &str) -> String {
     let mut short: String = text.chars().take(VALUE_CHARS_MAX).collect();
     if short.len() < text.len() {

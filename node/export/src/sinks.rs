@@ -1,4 +1,4 @@
-//! Sends batches of events to a receiver, and says which of them the receiver certainly has.
+//! Sends batches of events to a receiver, and reports which of them the receiver has confirmed.
 
 mod cookies;
 mod file;
@@ -40,7 +40,7 @@ pub struct EventSink {
 enum SinkProtocol {
     File(std::path::PathBuf),
     Http {
-        /// None: the credential is the URL.
+        /// `None` if the credential is the URL.
         target: Option<Target>,
         ca: Option<String>,
         content_type: &'static str,
@@ -50,7 +50,7 @@ enum SinkProtocol {
 }
 
 impl EventSink {
-    /// Checks the settings, and connects later. `folder` is where this node writes files.
+    /// Validates the settings without connecting. `folder` is where this node writes export files.
     pub fn new(
         client: &ReceiverClient,
         (name, settings): (&str, &DestinationSettings),

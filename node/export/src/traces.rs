@@ -15,7 +15,7 @@ use tollbook_state::command::{CallId, GrantId, ServerId};
 
 pub use self::otlp::{PartialSuccess, SpanNames, encode_spans};
 
-/// Calls that may wait to be sent. Further ones are dropped, and counted.
+/// The most calls that may wait to be sent. Further calls are dropped and counted.
 const QUEUE_CALLS_MAX: usize = 16_384;
 
 /// A call's place in a trace.
@@ -25,16 +25,12 @@ pub struct TraceContext {
     parent: Option<[u8; 8]>,
 }
 
-/// One message from a client.
+/// The trace data of one message from a client.
 #[derive(Debug)]
 pub struct TracedCall {
-    /// Its trace.
     pub context: TraceContext,
-    /// Its ID.
     pub call: CallId,
-    /// The grant that it came with.
     pub grant: GrantId,
-    /// The server that it is for.
     pub server: ServerId,
     /// The JSON-RPC method.
     pub method: String,
@@ -58,7 +54,7 @@ pub struct TracedCall {
     pub upstream: Option<TracedUpstream>,
 }
 
-/// The part of a call that its server took.
+/// The upstream request of a traced call.
 #[derive(Clone, Copy, Debug)]
 pub struct TracedUpstream {
     /// The time from the call's start until it was forwarded.
@@ -69,7 +65,7 @@ pub struct TracedUpstream {
     pub status: &'static str,
 }
 
-/// The calls that wait to be sent.
+/// The queue of traced calls that are waiting to be sent.
 #[derive(Debug)]
 pub struct TraceQueue {
     sample_one_in: u32,
@@ -92,8 +88,8 @@ impl TraceQueue {
         }
     }
 
-    /// None if the call is not traced. A client's `traceparent` decides that by its flag. Without
-    /// one, the call's ID is the trace's.
+    /// Returns `None` if the call is not traced. The `sampled` flag of a client's `traceparent`
+    /// decides. Without a `traceparent`, the call ID becomes the trace ID.
     #[must_use]
     pub fn sample(&self, call: CallId, traceparent: Option<&str>) -> Option<TraceContext> {
         if let Some((context, flags)) = traceparent.and_then(parse_traceparent) {
@@ -107,7 +103,7 @@ impl TraceQueue {
         })
     }
 
-    /// Adds a call that has ended. It never waits.
+    /// Adds a finished call, or drops it if the queue is full. Never waits.
     pub fn push(&self, call: TracedCall) {
         let mut calls = self.calls.lock();
         if calls.len() < QUEUE_CALLS_MAX {
@@ -117,7 +113,7 @@ impl TraceQueue {
         }
     }
 
-    /// Takes all calls that wait.
+    /// Drains the queue.
     #[must_use]
     pub fn take(&self) -> Vec<TracedCall> {
         std::mem::take(&mut self.calls.lock())

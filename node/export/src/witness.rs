@@ -7,43 +7,43 @@ use url::Url;
 
 use tollbook_audit::dir::{self, ProveError};
 
-/// Requests for one signature. A witness that others ask too can move on in between.
+/// The most requests for one signature. The witness's checkpoint can advance between two requests
+/// if other clients submit to it too.
 const ATTEMPTS_MAX: u32 = 4;
 
 /// Why a witness did not sign.
 #[derive(Debug, thiserror::Error)]
 pub enum NotWitnessed {
-    /// It knows more records than this copy of the log has.
+    /// The witness has signed more records than this copy of the log has.
     #[error(
         "the witness has signed {known} records of this audit log, more than this copy has; the \
          copy is out of date, or records are missing"
     )]
     Ahead {
-        /// The size that it has signed.
+        /// The tree size that the witness has signed.
         known: u64,
     },
-    /// It knows another history of the log.
+    /// The witness has signed a different history of the log.
     #[error(
         "this audit log has two histories: the {known} records that the witness has signed are not \
          the first {known} of this copy; preserve this copy and ask the witness for its \
          checkpoint, which together prove the fork"
     )]
     Forked {
-        /// The size that it has signed.
+        /// The tree size that the witness has signed.
         known: u64,
     },
-    /// The request cannot be made.
+    /// The consistency proof for the request cannot be built.
     #[error("cannot prove that the audit log extends the witness's checkpoint")]
     Growth(#[from] ProveError),
-    /// Others ask it all the time.
+    /// The witness's checkpoint advanced during every attempt.
     #[error("the witness's checkpoint changed during each attempt; try again")]
     Moving,
-    /// It says no.
+    /// The witness rejected the request.
     #[error("the witness refused to sign: {status} {text}")]
     Refused {
-        /// Its status.
         status: StatusCode,
-        /// The start of its response.
+        /// The start of the response body.
         text: String,
     },
 }
@@ -57,7 +57,7 @@ pub struct WitnessExchange {
     note: String,
 }
 
-/// Where a witness takes requests.
+/// The URL of the witness's `add-checkpoint` endpoint.
 #[must_use]
 pub fn submission_url(mut witness: Url) -> Url {
     if let Ok(mut path) = witness.path_segments_mut() {
@@ -82,7 +82,8 @@ impl WitnessExchange {
         Ok(body)
     }
 
-    /// The checkpoint with the witness's unchecked lines, or none if another request is needed.
+    /// Returns the checkpoint with the witness's unverified signature lines appended, or `None` if
+    /// another request is needed.
     pub fn response(
         &mut self,
         status: StatusCode,
@@ -93,8 +94,9 @@ impl WitnessExchange {
             (StatusCode::OK, _) if text.starts_with("\u{2014} ") => {
                 Ok(Some(std::mem::take(&mut self.note) + &text))
             }
-            // The proof is from the log's own first records, so they are not those that it signed.
-            // Until 2026 the protocol had a conflict of one size for that.
+            // The proof starts from this log's first `known` records, so the witness has signed
+            // different ones. Until 2026 the protocol reported this as a conflict with the same
+            // size.
             (StatusCode::UNPROCESSABLE_ENTITY, _) if known > 0 => {
                 Err(NotWitnessed::Forked { known })
             }

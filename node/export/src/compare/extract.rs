@@ -5,9 +5,9 @@ use std::collections::HashSet;
 
 use serde_json::{Deserializer, Value};
 
-/// Levels of quoting around an event.
+/// The most levels of quoting around an event.
 const QUOTING_MAX: usize = 5;
-/// Brackets in one text that begin no JSON. The limit keeps the search linear.
+/// The most brackets in one text that do not start valid JSON. This keeps the search linear.
 const FALSE_STARTS_MAX: usize = 64;
 const FIELDS: [&str; 3] = ["log", "index", "record"];
 
@@ -42,7 +42,7 @@ impl EventExtractor {
     }
 }
 
-/// A quick test that rules out most other texts.
+/// A quick check for the field name `record`, which rules out most texts without an event.
 fn names_record(text: &str) -> bool {
     text.contains("ecord") || text.contains("RECORD")
 }
@@ -102,13 +102,13 @@ pub(super) fn in_value(value: &Value, quoting: usize) -> Vec<CopiedEvent> {
             let mut found = Vec::from_iter(own.into_iter().chain(in_table(value)));
             let mut seen = HashSet::new();
             for (name, inner) in fields {
-                // A record has text that clients chose, which must not pass for an event.
+                // A record contains client-chosen text, which must not be mistaken for an event.
                 if is_field(name, "record") && inner.is_string() && fields.contains_key("log") {
                     continue;
                 }
                 let mut more = in_value(inner, quoting);
                 if !more.is_empty() && !found.is_empty() {
-                    // One event in several fields of its wrapper is no duplicate.
+                    // The same event in several fields of its wrapper is not a duplicate.
                     seen.extend(found.iter().skip(seen.len()).cloned());
                     more.retain(|event| !seen.contains(event));
                 }
@@ -182,7 +182,7 @@ fn is_field(name: &str, field: &str) -> bool {
     untyped.unwrap_or(name).eq_ignore_ascii_case(field)
 }
 
-/// The value in `[5]` or `{"intValue": 5}`.
+/// Unwraps the single value in `[5]` or `{"intValue": 5}`.
 fn unboxed(value: &Value) -> &Value {
     let items = value.as_array().into_iter().flatten();
     let mut inner = items.chain(value.as_object().into_iter().flat_map(|it| it.values()));

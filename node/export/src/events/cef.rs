@@ -1,5 +1,5 @@
-//! The Common Event Format. Its header has only our own words, so all other text is in the
-//! extension. A field that has no standard key gets a custom one, so that none is lost.
+//! The Common Event Format (CEF). The header contains only fixed strings, and all other text is in
+//! the extension. A field that has no standard key gets a custom one, so that none is lost.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -31,7 +31,7 @@ const KEYS: [(&str, &str, Option<&str>); 21] = [
     ("call_id", "cs5", Some("callId")),
     ("grant_id", "cs6", Some("grantId")),
 ];
-/// The same for fields that only some events have, and that share keys with those of calls.
+/// Like `KEYS`, for fields that only some events have. They reuse the keys of call fields.
 const MORE_KEYS: [(&str, &str, Option<&str>); 7] = [
     ("duration_ms", "cfp1", Some("durationMs")),
     ("name", "cs1", Some("name")),
@@ -118,7 +118,8 @@ fn custom_key(field: &str) -> String {
     key
 }
 
-/// `text` has the escapes of a record. Those of control characters stay visible, as `\\u000a`.
+/// Appends `key=text`. `text` is JSON-escaped as in a record. Escaped control characters stay
+/// visible, as `\\u000a`.
 fn push(line: &mut String, key: &str, text: &str) {
     line.extend([" ", key, "="]);
     let mut letters = text.chars();

@@ -15,7 +15,7 @@ use tollbook_audit::read::RecordKind;
 
 use crate::iso_time;
 
-/// The names of record kinds as events. Kinds of later releases keep their own name.
+/// The event name for each record kind. Kinds added by later releases keep their own name.
 const EVENT_NAMES: [(&str, &str); 11] = [
     ("intent", "call"),
     ("outcome", "call"),
@@ -36,7 +36,7 @@ pub(super) struct FlatEvent<'a> {
     pub(super) name: &'a str,
     pub(super) time: Micros,
     pub(super) index: u64,
-    /// Names, and values as JSON. It does not have `time`, `event` and `index`.
+    /// Field names and JSON values, except for `time`, `event` and `index`.
     pub(super) fields: Vec<(&'a str, Cow<'a, str>)>,
 }
 
@@ -100,7 +100,7 @@ impl<'a> FlatEvent<'a> {
                 }
                 "fields" => self.push("changes", changes(value)?),
                 "day" => self.push("day", quoted(&iso_time(Micros(value.parse().ok()?)))),
-                // Only in a `prune` record is it an index, and no hash.
+                // `before` is an index only in a `prune` record. Elsewhere it is a hash.
                 "before" if self.name != "prune" => {}
                 "payload_missing" if RecordKind::Outcome.is_of(record.as_bytes()) => {
                     self.push("response_payload_missing", value);
@@ -120,7 +120,7 @@ impl<'a> FlatEvent<'a> {
         found.map(|(_, value)| &**value)
     }
 
-    /// The same without a string's quotes. Its escapes remain.
+    /// Like `json`, but without a string's quotes. Escapes remain.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.json(name).map(unquoted)
     }
@@ -157,7 +157,7 @@ impl<'a> FlatEvent<'a> {
     }
 }
 
-/// An event's name for a record's field. A field is exported unless it is excluded here.
+/// Maps a record's field name to the event's. A field is exported unless it is excluded here.
 fn flat_name(field: &str) -> Option<&str> {
     Some(match field {
         "argument_keys" => "argument_names",
@@ -224,7 +224,7 @@ fn unquoted(json: &str) -> &str {
     inner.unwrap_or(json)
 }
 
-/// The members of an object in their order, each with its value as JSON.
+/// The fields of a JSON object in order, each with its value as JSON.
 fn members(object: &str) -> Option<Vec<(&str, &str)>> {
     let members: ObjectMembers<'_> = serde_json::from_str(object).ok()?;
     Some(members.0)

@@ -1,4 +1,4 @@
-//! What surrounds an event on its way to a receiver.
+//! The framing that delimits the events sent to a receiver.
 
 use tollbook_audit::Micros;
 use tollbook_state::command::{DestinationKind, EventFormat};
@@ -13,9 +13,9 @@ const PRIORITY_INFO: u8 = 13 * 8 + 6;
 /// How the events of a batch are told apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventFraming {
-    /// A line feed after each.
+    /// A line feed after each event.
     Lines,
-    /// RFC 5424 messages, each after its length (RFC 5425).
+    /// RFC 5424 messages, each prefixed with its length (RFC 5425).
     Syslog,
     /// Objects for Splunk's `/services/collector/event`.
     Splunk,

@@ -10,11 +10,11 @@ use crate::VERSION;
 const SCHEMA_VERSION: &str = "1.8.0";
 const OTHER: u64 = 99;
 
-/// An event's fields that have no place in the schema yet. What remains is `unmapped`.
+/// An event's fields that have not been mapped to the schema yet. The rest go into `unmapped`.
 struct UnmappedFields(Map<String, Value>);
 
 impl UnmappedFields {
-    /// Null if the event does not have it.
+    /// Removes and returns a field, or null if the event does not have it.
     fn take(&mut self, name: &str) -> Value {
         self.0.remove(name).unwrap_or_default()
     }

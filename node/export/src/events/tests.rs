@@ -36,7 +36,7 @@ fn golden_logs() -> Vec<PathBuf> {
     logs
 }
 
-/// The events that these records make.
+/// Encodes these records as events.
 fn events(format: EventFormat, framing: EventFraming, records: &[Value]) -> String {
     let (mut reader, mut body) = (reader(Path::new(""), format, framing), Vec::new());
     for (index, record) in (0..).zip(records) {

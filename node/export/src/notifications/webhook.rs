@@ -18,7 +18,6 @@ const OPEN_CONSOLE: &str = "Open the console";
 /// A destination for notifications.
 #[derive(Clone, Copy, Debug)]
 pub struct Webhook<'a> {
-    /// Its settings.
     pub settings: &'a DestinationSettings,
     /// The log's ID, which tells clusters apart.
     pub log: &'a str,

@@ -1,5 +1,5 @@
-//! The cookies by which a load balancer keeps a sender on one collector. A jar belongs to one
-//! receiver, and redirects are not followed, so `Domain` and `Path` need no check.
+//! Sticky-session cookies, which a load balancer uses to keep a sender on one collector. A jar
+//! belongs to one receiver, and redirects are not followed, so `Domain` and `Path` need no check.
 
 use std::collections::BTreeMap;
 use std::fmt;

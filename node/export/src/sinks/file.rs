@@ -26,14 +26,14 @@ fn write(path: &Path, lines: &[u8]) -> io::Result<()> {
     let mut file = options.open(path)?;
     match file.metadata()?.len().checked_sub(1) {
         None => {
-            // The service's umask has removed the group's permission. Another owner's file stays.
+            // Restore the group permission that the umask removed. Fails for another owner's file.
             drop(file.set_permissions(Permissions::from_mode(MODE)));
             sync_parents(path)?;
         }
         Some(last) => {
             let mut byte = [0];
             file.read_exact_at(&mut byte, last)?;
-            // A crash or a full disk has cut the last line. Its event is sent again.
+            // A crash or a full disk has truncated the last line. Its event is sent again.
             if byte != *b"\n" {
                 file.write_all(b"\n")?;
             }

@@ -22,13 +22,13 @@ use tollbook_upstream::clock::Moment;
 use super::cookies::CookieJar;
 use crate::delivery::{DeliveryError, ReceiverClient, confidential_target, secret_header};
 
-/// A batch that is not acknowledged by then is sent again.
+/// A batch that is not acknowledged within this time is sent again.
 const ACK_TIMEOUT: Duration = Duration::from_mins(5);
 const ACK_POLL_EVERY: Duration = Duration::from_secs(1);
-/// Batches that may wait for their acknowledgment.
+/// The most batches that may be waiting for an acknowledgment.
 const UNACKNOWLEDGED_MAX: usize = 4096;
-/// A collector can be set to forget idle channels. A channel that was idle for so long is replaced,
-/// so that its IDs do not begin again.
+/// A collector can be set to forget idle channels. A channel that has been idle this long is
+/// replaced, so that its IDs do not restart.
 const CHANNEL_IDLE_MAX: Duration = Duration::from_mins(5);
 /// Success, and two warnings that the batch was accepted into a nearly full queue.
 const ACCEPTED_CODES: [u64; 3] = [0, 24, 25];
@@ -43,7 +43,7 @@ pub(super) struct SplunkSink {
     cookies: CookieJar,
     /// Oldest first: the acknowledgment's ID, the position that it confirms, and its deadline.
     pending: VecDeque<(u64, DeliveryPosition, Moment)>,
-    /// Splunk reports each acknowledgment only once.
+    /// Acknowledgments received so far. Splunk reports each of them only once.
     acknowledged: BTreeMap<u64, bool>,
     poll_at: Option<Moment>,
 }

@@ -2,8 +2,9 @@
 //!
 //! The protocol has no acknowledgments, and a receiver that crashes loses what it has buffered. So
 //! the sink changes connections every few seconds, and opens the next one before it closes the
-//! last. A receiver that closes a connection in turn has read everything on it. That is confirmed
-//! one connection later, when the same receiver process has had those seconds to store it.
+//! last. A receiver that closes its side in response has read everything on that connection. The
+//! events count as confirmed one connection later, when the same receiver process has had those
+//! seconds to store them.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -161,7 +162,7 @@ impl SyslogConnection {
 
     /// Fails unless the receiver is still there, and closes its side after ours.
     async fn close(&mut self) -> io::Result<()> {
-        // A syslog receiver sends nothing, so whatever can be read now is the connection's end.
+        // A syslog receiver sends nothing, so a read that completes now means a closed connection.
         if let Ok(read) = timeout(Duration::ZERO, self.stream.read(&mut [0])).await {
             return Err(read
                 .err()

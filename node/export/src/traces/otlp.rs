@@ -19,7 +19,7 @@ const KIND_SERVER: u8 = 2;
 const KIND_CLIENT: u8 = 3;
 const STATUS_ERROR: u8 = 2;
 
-/// The names and addresses that some calls refer to.
+/// The grant names, server names and server addresses that a batch of calls refers to.
 #[derive(Debug, Default)]
 pub struct SpanNames {
     grants: BTreeMap<GrantId, String>,
@@ -34,7 +34,7 @@ struct SpanServer {
 }
 
 impl SpanNames {
-    /// Looks them up.
+    /// Looks up the names that `calls` refer to.
     #[must_use]
     pub fn of(state: &State, calls: &[TracedCall]) -> Self {
         let mut names = Self::default();
@@ -128,7 +128,7 @@ fn nanoseconds<S: Serializer>(micros: &u64, serializer: S) -> Result<S::Ok, S::E
     serializer.collect_str(&format_args!("{micros}000"))
 }
 
-/// An `ExportTraceServiceRequest` from the node of this name.
+/// Encodes an `ExportTraceServiceRequest` from the node named `node`.
 pub fn encode_spans(
     node: &str,
     names: &SpanNames,
@@ -157,7 +157,7 @@ pub fn encode_spans(
 /// A collector's report that it has rejected some spans of a successful request, or its warning.
 #[derive(Debug)]
 pub struct PartialSuccess {
-    /// The collector does not say which ones.
+    /// The number of rejected spans. The collector does not say which ones.
     pub rejected_spans: u64,
     /// The start of the collector's explanation.
     pub message: String,
@@ -186,7 +186,7 @@ impl PartialSuccess {
     }
 }
 
-/// What both spans of a call have.
+/// The attributes that both spans of a call have.
 fn shared_attributes(call: &TracedCall) -> [(&'static str, Option<OtlpValue<'_>>); 5] {
     let tool = call.tool.as_deref();
     let all = [
