@@ -31,13 +31,14 @@ use crate::{text, windows};
 use tollbook_audit::record::{IntentRecord, Reservation, ShadowVerdict, Verdict};
 use tollbook_audit::{self as audit, Record, hex};
 
-/// `source` of the `deny_auth` record of a grant that died between decision and commit: an intent
-/// does not say where the client is, and the node that asks has authenticated it already.
+/// The `source` of the `deny_auth` record for a grant that became invalid between evaluation and
+/// commit. The proposing node has already authenticated the client, and an intent need not have the
+/// client's address.
 const SOURCE_ADMISSION: &str = "admission";
-/// `source` of refusals counted for a grant that is not there.
+/// The `source` of rejected requests that were counted for a grant that does not exist.
 const SOURCE_UNKNOWN: &str = "unknown";
 
-/// What a call was decided under.
+/// The revisions under which a call was evaluated.
 #[derive(Clone, Copy, Debug)]
 struct Revisions {
     grant: GrantId,
@@ -47,7 +48,7 @@ struct Revisions {
     policy: Option<PolicyDigest>,
 }
 
-/// Whom a call concerns, all at the revisions it was decided under.
+/// A call's grant and policy, at the revisions under which the call was evaluated.
 #[derive(Clone, Copy)]
 struct Parties<'a> {
     grant: &'a Grant,
@@ -60,21 +61,21 @@ struct RecordedIntent<'a> {
     shadows: Vec<(CallId, ShadowVerdict<'a>)>,
 }
 
-/// One element, judged but not yet recorded.
+/// The admission result for one call of an intent, before it is recorded.
 enum JudgedElement {
-    /// With the approved request that it uses up.
+    /// The call's quota reservations, and the ID of the approval request that it uses up, if any.
     Allow(Held, Option<String>),
     Deny(Ruling),
 }
 
-/// Why an element is denied, in the policy's words.
+/// The rule that denied a call, with the details for the audit record and the client.
 struct Ruling {
     by: DeniedBy,
     rule: String,
     pointer: Option<String>,
     reason: Option<&'static str>,
     message: Option<String>,
-    /// The request that it waits for, or that was refused. It may be a new one.
+    /// The pending or rejected approval request for the call. It may not be stored yet.
     request: Option<Box<ApprovalRequest>>,
     hint: Option<DenialHint>,
 }
@@ -175,8 +176,8 @@ impl State {
         CommandResult::Recorded { first, count: 1 }
     }
 
-    /// Counted refusals. A grant that is not there cannot have a `gs`: its refusals are recorded
-    /// as a stranger's, so that no count is lost.
+    /// Records counts of rejected requests. A grant that does not exist has no record sequence
+    /// number (`gs`), so its count goes into a `deny_auth` record and is not lost.
     pub(crate) fn refused(&mut self, entry: &mut Entry, refused: &Refused) -> CommandResult {
         let rows = refused.grants.len().saturating_add(refused.strangers.len());
         if let Err(rejection) = too_large("refusals", rows, limits::REFUSED_ROWS) {
@@ -204,7 +205,7 @@ impl State {
         self.recorded_since(entry, first)
     }
 
-    /// Step 1: by the log's time, which every replica has.
+    /// Step 1: checks that the grant is active. Uses the replicated time, so all replicas agree.
     fn live(&self, entry: &Entry, id: &GrantId) -> Result<(), Unauthorised> {
         let grant = self.grants.get(id).ok_or(Unauthorised::Unknown)?;
         if grant.revoked_at.is_some() && !planted::is(Bug::DropRevocation) {
@@ -219,7 +220,7 @@ impl State {
         Ok(())
     }
 
-    /// Step 2: none if any revision differs.
+    /// Step 2: looks up the grant and its policy. Returns `None` if any revision has changed.
     fn parties(&self, decided: &Revisions) -> Option<Parties<'_>> {
         let grant = self.grants.get(&decided.grant)?;
         let server = self.servers.get(&decided.server)?;
@@ -234,7 +235,7 @@ impl State {
         (same || planted::is(Bug::DropRevisionCheck)).then_some(Parties { grant, policy })
     }
 
-    /// What no sound proposer sends, before anything is judged or charged.
+    /// Rejects an intent that no correct proposer sends, before anything is evaluated or charged.
     fn check(&self, intent: &Intent) -> Result<(), Rejection> {
         if intent.elements.is_empty() {
             return Err(Rejection::Empty);
@@ -265,7 +266,7 @@ impl State {
         Ok(())
     }
 
-    /// Step 4.
+    /// Step 4: returns the system limit that admitting these calls would exceed, if any.
     fn bound_reached(&self, grant: &GrantId, calls: usize, tally: &Tally<'_>) -> Option<Bound> {
         let over = |now: usize, more: usize, limit| now.saturating_add(more) > limit;
         if over(self.open_count_of(grant), calls, limits::OPEN_PER_GRANT) {
@@ -320,8 +321,8 @@ impl State {
         CommandResult::Admitted(calls)
     }
 
-    /// Only the denied elements are recorded: the others were neither forwarded nor judged to the
-    /// end, and an `intent` that says `allow` is one that may have run.
+    /// Records only the denied calls. The others are neither forwarded nor fully checked, and an
+    /// `intent` record that says `allow` always means that the call may have run.
     fn record_denials(
         &mut self,
         entry: &mut Entry,
@@ -459,7 +460,7 @@ impl State {
         CommandResult::Unauthorised(why)
     }
 
-    /// The grant is named only where it exists: a stranger's token does not put text in the log.
+    /// Names the grant only if it exists, so that a forged token cannot put text in the audit log.
     fn deny_auth_record(
         &mut self,
         entry: &mut Entry,
@@ -481,7 +482,7 @@ impl State {
         self.write(entry, None, &Record::DenyAuth(record));
     }
 
-    /// The next number of the grant's gapless counter.
+    /// Increments and returns `gs`, the gapless sequence number of the grant's audit records.
     pub(crate) fn next_gs(&mut self, entry: &mut Entry, grant: &GrantId) -> u64 {
         entry.touch(Row::Gs(*grant));
         let gs = self.gs.entry(*grant).or_default();
@@ -490,7 +491,7 @@ impl State {
     }
 }
 
-/// The keys that a record names, and how many it leaves out.
+/// Returns the argument keys to record, and the number of keys that are left out.
 fn argument_keys(element: &Element) -> (Vec<&str>, u32) {
     let keys = element.argument_keys.iter().map(String::as_str);
     let keys = keys.filter(|key| key.len() <= limits::ARGUMENT_KEY_BYTES);
@@ -499,7 +500,7 @@ fn argument_keys(element: &Element) -> (Vec<&str>, u32) {
     (keys, u32::try_from(unnamed).unwrap_or(u32::MAX))
 }
 
-/// As `State::check`, for the values that the records show.
+/// Checks the number and size of the argument values that are recorded as plaintext.
 fn check_clear(intent: &Intent, clear: &[Clear]) -> Result<(), Rejection> {
     let most = limits::CLEAR.saturating_mul(intent.elements.len());
     too_large("clear values", clear.len(), most)?;
@@ -521,7 +522,7 @@ fn check_from(from: Option<&str>) -> Result<(), Rejection> {
     too_large("from", length, limits::ADDRESS_BYTES)
 }
 
-/// Holds as records name them.
+/// Converts quota reservations to their form in audit records.
 pub(crate) fn reservations(held: &[Hold]) -> Vec<Reservation<'_>> {
     let of = |hold| {
         let Hold { key, amount }: &Hold = hold;
@@ -546,7 +547,7 @@ pub(crate) fn reservations(held: &[Hold]) -> Vec<Reservation<'_>> {
     held.iter().map(of).collect()
 }
 
-/// The permit's own verdict as it is; what it allows is charged (step 3).
+/// Step 3: reserves quota for a call that the policy allowed. A policy's denial is passed on.
 fn judge(
     policy: Option<&Policy>,
     tally: &mut Tally<'_>,
@@ -554,7 +555,7 @@ fn judge(
 ) -> Result<JudgedElement, Rejection> {
     match &element.decision {
         Decision::Allow { charges } => {
-            // No policy denies all, whoever says otherwise.
+            // A grant without a policy denies every call, whatever the proposer decided.
             let policy = policy.ok_or(Rejection::Decision)?;
             let rows: Result<Vec<_>, Rejection> = charges
                 .iter()

@@ -1,5 +1,5 @@
-//! What administrators should know about objects, and what decides no call: which tool definitions
-//! a reviewer has rejected, and which objects come from configuration files.
+//! Metadata for administrators that affects no call: which tool definitions a reviewer has
+//! rejected, and which objects come from configuration files.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -80,7 +80,8 @@ impl State {
         ))
     }
 
-    /// Notes the objects of an applied set of files, and forgets those that no longer exist.
+    /// Marks the objects of applied configuration files as managed, and drops the marks of objects
+    /// that no longer exist.
     pub(crate) fn note_managed(
         &mut self,
         entry: &mut Entry,
@@ -102,7 +103,7 @@ impl State {
 }
 
 impl Command {
-    /// The object that it adds or changes, as `KIND/NAME`.
+    /// The object that this command adds or changes, as `KIND/NAME`.
     pub(crate) fn managed_object(&self) -> Option<String> {
         let (kind, name) = if let Self::ServerPut(put) = self {
             ("server", &put.name)

@@ -19,14 +19,14 @@ use crate::rows::{AppliedEntry, Membership, Row};
 use tollbook_audit::Record;
 use tollbook_audit::record::ClockRecord;
 
-/// What an entry holds.
+/// The content of a Raft entry.
 #[derive(Clone, Copy, Debug)]
 pub enum Payload<'a> {
     /// Nothing: a new leader's first entry.
     Blank,
     /// A batch of commands, as `codec::encode_batch` writes it.
     Batch(&'a [u8]),
-    /// The members from here on.
+    /// The new cluster membership.
     Membership(&'a Membership),
 }
 
@@ -48,10 +48,10 @@ impl State {
         let mut entry = Entry::new(meta, self.tick(meta.stamp));
         entry.touch(Row::Meta);
         self.note_clamp(&mut entry);
-        // Of the version that the entry began in, whatever it raises that to.
+        // Use the cluster version from before this entry, even if the entry raises it.
         let lasting = self.version() >= LASTING;
         if lasting {
-            // First, so that what is over makes room for what comes.
+            // Collect garbage first, so that expired rows make room for new ones.
             self.forget(&mut entry);
         }
         match payload {
@@ -66,8 +66,9 @@ impl State {
         self.effects(entry)
     }
 
-    /// Moves the log's time: to the stamp, but at least a microsecond on. A stamp that no record
-    /// can hold counts as none, or one entry would freeze every window for good.
+    /// Advances the replicated time to the leader's timestamp, and by at least a microsecond. A
+    /// timestamp too large for a record is ignored, or one entry could freeze all quota windows
+    /// permanently.
     fn tick(&mut self, stamp: Option<Micros>) -> Micros {
         let least = self.meta.now.0.saturating_add(1);
         let stamp = stamp.filter(|stamp| stamp.0 < limits::TIME_US_MAX);
@@ -79,8 +80,9 @@ impl State {
         self.meta.now
     }
 
-    /// A clamp of more than a second is recorded once, where it begins: while a slow leader's
-    /// clock catches up every entry is clamped, and a record each would say nothing more.
+    /// Writes a `clock` record when the leader's clock falls more than a second behind the
+    /// replicated time. Every entry is clamped until the clock catches up, so only the first is
+    /// recorded.
     fn note_clamp(&mut self, entry: &mut Entry) {
         let Some(stamp) = entry.meta.stamp else {
             return;
@@ -115,8 +117,8 @@ impl State {
                 },
             );
         }
-        // A member that does not know one of the commands passes the whole batch over, as one that
-        // does not decode, so everybody does.
+        // A member that does not know one of the commands cannot decode the batch and skips all of
+        // it, so every member must skip it.
         let newest = batch.commands.iter().map(Command::version).max();
         let cluster = self.version();
         if let Some(command) = newest.filter(|version| *version > cluster) {
@@ -125,7 +127,7 @@ impl State {
         if batch.place.sequence == 0 {
             return reject(entry, bytes, Rejection::Sequence);
         }
-        // Before anything else happens: an entry that was applied has had its effects.
+        // Deduplicate before any command runs: a repeated batch must have no effects.
         if !self.first_time(entry, batch.place) {
             return;
         }
@@ -399,7 +401,7 @@ impl State {
     }
 }
 
-/// Whoever proposed it is told, where the bytes still say who that was.
+/// Rejects a whole batch, and tells the proposer if the batch ID can still be decoded.
 fn reject(entry: &mut Entry, bytes: &[u8], rejection: Rejection) {
     entry.rejected = Some(rejection);
     entry.receipts = codec::decode_place(bytes).ok().map(|place| Receipts {
@@ -436,7 +438,7 @@ mod tests {
         state.apply(meta, Payload::Batch(&batch))
     }
 
-    /// All commands of today are of version 1, so the cluster is one of version 0.
+    /// These commands have version 1, so the test sets the cluster version to 0.
     #[test]
     fn a_batch_with_a_command_above_the_clusters_version_is_passed_over_whole() {
         let mut state = State::new();
@@ -456,7 +458,7 @@ mod tests {
         assert_eq!(effects.rejected, Some(rejection));
         let results = effects.receipts.map(|receipts| receipts.results);
         assert_eq!(results, Some(vec![CommandResult::Rejected(rejection)]));
-        // As if it had not been there: what a member comes to that cannot decode it.
+        // The state must equal that of a member that cannot decode the batch.
         let mut other = State::new();
         other.cluster.version = 0;
         let meta = EntryMeta {
@@ -467,7 +469,7 @@ mod tests {
         };
         other.apply(meta, Payload::Batch(&[1, 1, 1, 1, 1, 255]));
         assert_eq!(state, other);
-        // The same batch passes once the cluster's version lets it.
+        // The same batch is applied once the cluster version is high enough.
         state.cluster.version = 1;
         let effects = apply(&mut state, 2, vec![genesis()]);
         assert_eq!(effects.rejected, None);

@@ -7,7 +7,7 @@ use crate::effects::CommandResult;
 use crate::genesis::too_large;
 use crate::grants::AdminChange;
 
-/// A command's result; as an error, one that changed nothing.
+/// A command's result. `Err` means that the command changed nothing.
 pub(crate) type Applying = Result<CommandResult, CommandResult>;
 
 /// The result of a change to something that has no revision.
@@ -24,7 +24,7 @@ pub(crate) enum ApproverRuling<'a> {
 }
 
 impl<'a> ApproverRuling<'a> {
-    /// As older commands say it: a reason means a rejection.
+    /// Converts the form that older commands use, in which a reason means a rejection.
     pub(crate) fn of(refusal: Option<&'a str>) -> Self {
         refusal.map_or(Self::Approve(None), Self::Reject)
     }
@@ -59,7 +59,7 @@ impl State {
         )
     }
 
-    /// The same with the object's fields before and after the change.
+    /// Like `admin_record`, with the object's fields before and after the change.
     pub(crate) fn described_record(
         &self,
         entry: &mut Entry,
@@ -86,7 +86,7 @@ pub(crate) fn within(what: &'static str, size: usize, limit: usize) -> Result<()
     too_large(what, size, limit).map_err(CommandResult::Rejected)
 }
 
-/// Goes on only where a part of a command was applied.
+/// Turns any result but `Put` and `Recorded` into `Err`, so that `?` stops at a failed step.
 pub(crate) fn applied(result: CommandResult) -> Applying {
     if matches!(
         result,

@@ -13,20 +13,19 @@ use crate::rows::{Policy, Row};
 use crate::text;
 use tollbook_audit::{self as audit, Common, Frame, Head, Record, record};
 
-/// Where an entry stands and who stamped it.
+/// A Raft entry's position, proposer and timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryMeta {
-    /// Its term.
     pub term: u64,
-    /// Its index in the Raft log.
+    /// The entry's index in the Raft log.
     pub log_index: u64,
-    /// Who proposed it; the leader for an unstamped one.
+    /// The proposing node; the leader for an entry without a timestamp.
     pub node: u32,
-    /// The leader's clock; none on memberships and blanks.
+    /// The leader's clock; `None` for membership and blank entries.
     pub stamp: Option<Micros>,
 }
 
-/// One entry while it is applied.
+/// The changes that accumulate while one Raft entry is applied.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) meta: EntryMeta,
@@ -45,7 +44,7 @@ pub(crate) struct Entry {
     pub(crate) changed: Changed,
 }
 
-/// The commands of one batch see it: the entry and who proposed it.
+/// The node that proposed a batch, and that node's boot ID.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchProposer {
     pub(crate) node: u32,
@@ -88,7 +87,7 @@ impl Entry {
         self.pending.iter().map(Vec::len).sum()
     }
 
-    /// Hands the frames over, each result told which frame holds its records.
+    /// Takes the frames, and gives each call's result the hash of the frame that holds its record.
     pub(crate) fn take_frames(&mut self) -> Vec<Frame> {
         let frames = core::mem::take(&mut self.frames);
         if let Some(receipts) = &mut self.receipts {
@@ -101,7 +100,7 @@ impl Entry {
 }
 
 impl State {
-    /// Adds one record to the entry and says which index it has in the log.
+    /// Adds one record to the entry, and returns the record's index in the audit log.
     pub(crate) fn write(
         &self,
         entry: &mut Entry,
@@ -124,7 +123,7 @@ impl State {
         index
     }
 
-    /// Which form records have: programs of before could not read another.
+    /// The record format to write. Binaries from before `LASTING` can read only version 1.
     fn records(&self) -> record::RecordVersion {
         if self.version() >= LASTING {
             record::RecordVersion::Two
@@ -142,7 +141,8 @@ impl State {
             .saturating_add(pending)
     }
 
-    /// Puts what is pending into frames. The first records of all begin the log.
+    /// Packs the pending records into frames. The very first records also create the audit log's
+    /// head.
     pub(crate) fn close_frames(&mut self, entry: &mut Entry) {
         let records = core::mem::take(&mut entry.pending);
         if records.is_empty() {
@@ -162,8 +162,8 @@ impl State {
         entry.frames.extend(frames);
     }
 
-    /// Seals the log, once in an entry: what is signed next names the note before it, so two
-    /// seals in one entry would leave the first without a note.
+    /// Writes a seal record, which ends a checkpoint. An entry has at most one: each seal refers to
+    /// the previous checkpoint, and with two in one entry the first would never be signed.
     pub(crate) fn seal(&mut self, entry: &mut Entry) -> CommandResult {
         if entry.sealed.is_none() {
             self.tell_digest(entry);
@@ -188,8 +188,8 @@ impl State {
         CommandResult::Sealed(sealed)
     }
 
-    /// Writes down what the state came to before this entry, if there is something to seal. A node
-    /// whose state is another then has another root to sign, and is found out.
+    /// Records the digest of the state before this entry, if there are unsigned records. A node
+    /// whose state has diverged then computes a different root hash, which exposes it.
     fn tell_digest(&self, entry: &mut Entry) {
         let sealed = self.head.as_ref().map_or(0, Head::sealed_size);
         if let Some(digest) = self.written
@@ -211,7 +211,7 @@ impl State {
     }
 }
 
-/// A policy as records name it, with the texts that the reference borrows.
+/// Owns the strings that a record's `PolicyRef` borrows.
 pub(crate) struct PolicyName {
     name: alloc::string::String,
     revision: u64,

@@ -61,7 +61,7 @@ impl State {
         }
     }
 
-    /// Starts a baseline, or starts it again. That of a small cluster ends in the same entry.
+    /// Starts or restarts a baseline. In a small cluster it finishes within the same entry.
     pub(crate) fn baseline_begin(&mut self, entry: &mut Entry) {
         if self.describes_changes() {
             self.baseline = Some(BaselineCursor::Begin);
@@ -80,7 +80,7 @@ impl State {
         self.recorded_since(entry, first)
     }
 
-    /// Describes at most one object, and returns what comes next.
+    /// Describes at most one object, and returns the next cursor.
     fn baseline_step(&self, entry: &mut Entry, cursor: BaselineCursor) -> Option<BaselineCursor> {
         use BaselineCursor::{Begin, End, EndedGrant, Grant, Policy, Role, Server, Tool, User};
         Some(match cursor {
@@ -175,7 +175,8 @@ impl State {
         all.next().map(|user| user.id)
     }
 
-    /// The same for the user of a revoked or deleted grant.
+    /// Records the user of the first revoked or deleted grant from `from` on. Returns the next such
+    /// grant.
     fn describe_ended_grant(&self, entry: &mut Entry, from: GrantId) -> Option<GrantId> {
         let all = self.directory.grants.range(from..);
         let ended = all.filter(|(id, _)| self.is_revoked(id));

@@ -16,39 +16,36 @@ pub const VERSION: u8 = 1;
 
 /// Room for the intent of a usual call, so that encoding it allocates once.
 const USUAL_COMMAND_BYTES: usize = 1024;
-/// The same for a stored row.
+/// The initial buffer capacity for a stored row.
 const USUAL_ROW_BYTES: usize = 128;
 
-/// Why bytes are not what they should be.
+/// A decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum CodecError {
-    /// No bytes at all.
     #[error("the encoded value is empty")]
     Empty,
-    /// Not an encoding of the type asked for.
+    /// The bytes are not an encoding of the requested type.
     #[error("the value cannot be decoded")]
     Malformed,
-    /// A whole value, then more bytes.
+    /// More bytes follow a complete value.
     #[error("unexpected bytes after the value: {count}")]
     Trailing {
-        /// How many.
         count: usize,
     },
-    /// Written by a version that this one does not know.
+    /// The version byte is unknown to this binary.
     #[error("unknown encoding version {version}; this version of Tollbook reads {VERSION}")]
     UnknownVersion {
-        /// The first byte.
         version: u8,
     },
 }
 
-/// Bytes of a batch, as they stand in a Raft entry.
+/// Encodes a batch as the payload of a Raft entry.
 #[must_use]
 pub fn encode_batch(batch: &Batch) -> Vec<u8> {
     encode(batch)
 }
 
-/// Bytes of one command, for `encode_batch_of`.
+/// Encodes one command, for `encode_batch_of`.
 ///
 /// # Panics
 /// Never: plain data of known length always encodes.
@@ -75,20 +72,20 @@ pub fn decode_batch(bytes: &[u8]) -> Result<Batch, CodecError> {
     decode(bytes)
 }
 
-/// The place alone, readable even where the commands are not.
+/// Decodes only the batch ID, which works even if the commands cannot be decoded.
 pub fn decode_place(bytes: &[u8]) -> Result<BatchId, CodecError> {
     let body = body(bytes)?;
     let (place, _) = postcard::take_from_bytes(body).map_err(|_| CodecError::Malformed)?;
     Ok(place)
 }
 
-/// The start of a backup's state, which has `count` rows that a node keeps in memory.
+/// Encodes the start of a backup's state: the number of rows that a node holds in memory.
 #[must_use]
 pub fn encode_row_count(count: usize) -> Vec<u8> {
     encode(&count)
 }
 
-/// The next rows of a backup's state.
+/// Encodes the next rows of a backup's state.
 ///
 /// # Panics
 /// Never: plain data of known length always encodes.

@@ -1,4 +1,5 @@
-//! The closed list of commands. A command carries facts; the state decides and makes the record.
+//! All commands of the state machine. A command carries facts; the state machine decides and writes
+//! the audit record. A field `actor` has the user or admin token to name in that record.
 //!
 //! Encoded with postcard behind a version byte (`codec.rs`). The order of variants and fields is
 //! the format: append variants, never reorder; a changed variant is a new one.
@@ -30,7 +31,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-/// Microseconds since the Unix epoch, as the log counts them.
+/// Microseconds since the Unix epoch.
 pub use tollbook_audit::Micros;
 
 pub use admin::{AdminCommand, ChangeSet, PlanOrigin, ScopedRole, ToolHashes};
@@ -75,34 +76,34 @@ pub use vault::{
     CredentialId, CredentialPut, Resealed, VaultCommand, VaultId, VaultKeyPut, WrappedDataKey,
 };
 
-/// A command's place: which node proposed it, in which of its boots, as which of its entries.
+/// Identifies a batch by its proposing node, that node's boot, and a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BatchId {
     /// The proposer.
     pub node: u32,
-    /// Random per start of the program.
+    /// The boot ID, which is random for each start of the node's process.
     pub boot: u64,
     /// 1, 2, 3, … within the boot.
     pub sequence: u64,
 }
 
-/// What a node proposes: commands that share one Raft entry.
+/// Commands that a node proposes as one Raft entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Batch {
-    /// Which batch this is.
     pub place: BatchId,
     /// At most `limits::BATCH_COMMANDS`, applied in order.
     pub commands: Vec<Command>,
 }
 
-/// The highest version of commands that this program knows: what it says in its `NodeStart`. A
-/// state whose `version` is above it was changed in ways that this program cannot follow.
+/// The highest cluster version that this binary supports, which it reports in `NodeStart`. A state
+/// with a higher `version` has changes that this binary cannot follow.
 pub const SPEAKS: u16 = 18;
 /// From this cluster version on, a user has an ID that stays the same under every name.
 pub const USER_IDS: u16 = 18;
-/// From this cluster version on, day keys are sealed and stay on disk.
+/// From this cluster version on, day keys are encrypted and stay on disk.
 pub const SEALED_DAY_KEYS: u16 = 18;
-/// From this cluster version on, a tool definition can be rejected, and an apply notes its objects.
+/// From this cluster version on, a tool definition can be rejected, and the objects that come from
+/// configuration files are tracked.
 pub const ANNOTATIONS: u16 = 17;
 /// From this cluster version on, tokens can be bound to their senders, and requests can be signed.
 pub const SENDERS: u16 = 17;
@@ -116,55 +117,53 @@ pub const GRANT_PARTS: u16 = 16;
 /// from SSO, and all of [`AdminCommand`].
 pub const CHANGE_SETS: u16 = 15;
 
-/// The cluster's version from which on the state keeps a digest of all that it writes, and the book
-/// has it before each seal.
+/// From this cluster version on, the state has a running digest of all its writes, which is
+/// recorded in the audit log before each seal record.
 pub const DIGESTS: u16 = 2;
 
-/// The cluster's version from which on servers may be programs, and a call that was `detached` may
-/// still get its late outcome.
+/// From this cluster version on, there are stdio servers, and a `detached` call can still get a
+/// late outcome.
 pub const PROGRAMS: u16 = 3;
 
-/// The cluster's version from which on more is said of a server's address: how messages travel, and
-/// in which networks it is.
+/// From this cluster version on, an HTTP server can have a transport and allowed networks.
 pub const ENDPOINTS: u16 = 4;
 
-/// The cluster's version from which on it is remembered what servers gave whom to hand back.
+/// From this cluster version on, the state tracks which grant owns each [`Handle`].
 pub const HANDLES: u16 = 4;
 
-/// The cluster's version from which on arguments are committed to, and the book tells of readers,
-/// of changed tools and of how many records each grant has.
+/// From this cluster version on, arguments get commitments, and the audit log records its readers,
+/// changed tool lists, and each grant's record count.
 pub const EVIDENCE: u16 = 5;
 
-/// The cluster's version from which on what nothing needs any more goes: past counters, grants that
-/// ended, keys of days whose records are gone. Records are of version 2 then.
+/// From this cluster version on, garbage collection removes past counters, expired and revoked
+/// grants, and the day keys of pruned records. Audit records have version 2.
 pub const LASTING: u16 = 6;
 
-/// The cluster's version from which on each node keeps its log in files of its own. The state is as
-/// before; programs that know less do not open the directory.
+/// From this cluster version on, each node stores its Raft log in separate files. The state is
+/// unchanged, but older binaries do not open the data directory.
 pub const LOG_FILES: u16 = 7;
 
-/// The cluster's version from which on the gate keeps the credentials of servers, and outcomes name
-/// those that were sent.
+/// From this cluster version on, the gateway stores credentials for servers, and outcomes name the
+/// credentials that were sent.
 pub const VAULT: u16 = 8;
 
-/// The cluster's version from which on people sign in at the gate, and the gate at servers.
+/// From this cluster version on, there are single sign-on and upstream OAuth.
 pub const OAUTH: u16 = 9;
-/// The cluster's version from which on there are inventories of tools, sums of what owners have
-/// seen, approvals and roles.
+/// From this cluster version on, there are tool inventories, label counters, approvals and roles.
 pub const TOOL_CONTROL: u16 = 10;
 
-/// From this version on: second persons, former texts of policies, and tickets.
+/// From this version on, there are two-person approval, policy history and tickets.
 pub const CONSOLE: u16 = 11;
 
 /// From this version on, a server can have options, such as a private CA.
 pub const SERVER_OPTIONS: u16 = 12;
 
-/// From this version on, a tool can have several definitions and larger ones, a finding can be a
-/// mere note, and a policy decides on tools that their server does not list.
+/// From this version on, a tool can have several definitions and larger ones, a finding can be
+/// merely informational, and a policy decides on tools that their server does not list.
 pub const TOOL_VARIANTS: u16 = 13;
 
 /// From this version on, a node records the digest of each backup's state, and a backup without
-/// such a record is refused.
+/// such a record is rejected.
 pub const SIGNED_BACKUPS: u16 = 13;
 
 /// From this version on, the SSO rules and the connectors can have options that earlier releases
@@ -177,243 +176,214 @@ pub const PAYLOADS: u16 = 14;
 /// Everything that can change the state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Begins the log; the first command that is applied.
+    /// Starts the audit log. It must be the first command.
     Genesis(Genesis),
-    /// Makes or changes a server.
+    /// Creates or updates a server.
     ServerPut(ServerPut),
     /// Removes a server that no grant needs.
     ServerRemove {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// Which server.
         server: ServerId,
-        /// The revision that it was decided on; none: whatever it is.
+        /// The expected current revision; `None` skips the check.
         expected: Option<u64>,
     },
-    /// Puts a revision of a policy in force.
+    /// Makes a new revision of a policy active.
     PolicyPut(PolicyPut),
-    /// Makes or changes a grant.
+    /// Creates or updates a grant.
     GrantPut(GrantPut),
-    /// Ends a grant for good. Safe to repeat.
+    /// Revokes a grant permanently. Safe to repeat.
     GrantRevoke {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// Which grant.
         grant: GrantId,
-        /// The revision that it was decided on; none: whatever it is.
+        /// The expected current revision; `None` skips the check.
         expected: Option<u64>,
     },
-    /// Asks for admission of a decided call.
+    /// Asks for admission of an evaluated call.
     Intent(Intent),
     /// Ends an admitted call.
     Outcome(Outcome),
     /// Records a filtered `tools/list`.
     List(List),
-    /// Records counted refusals.
+    /// Records counts of rejected requests.
     Refused(Refused),
-    /// The proposer started; closes what its earlier boots left open. Refused where the node is
-    /// known to have started as often or more: its disk was set back, or copied.
+    /// Reports that the proposing node has started, and closes the calls that its earlier boots
+    /// left open. Rejected unless `start` has increased, because the node's disk was then rolled
+    /// back or copied.
     NodeStart {
-        /// Version of the program.
+        /// The binary's version.
         software: String,
-        /// Which start of its directory it is: 1, 2, 3, …
+        /// How often the node's data directory has been started: 1, 2, 3, …
         start: u64,
-        /// Highest version of commands that the program knows.
+        /// The highest cluster version that the binary supports.
         speaks: u16,
     },
-    /// The proposer stops; closes what it still has open.
+    /// Reports that the proposing node is stopping, and closes its open calls.
     NodeStop {
-        /// Version of the program.
+        /// The binary's version.
         software: String,
     },
     /// Closes intents that were admitted before `before` as `unknown`.
     Settle {
-        /// By the log's time.
+        /// In replicated time.
         #[serde(with = "crate::times::micros")]
         before: Micros,
     },
-    /// Ends a checkpoint, where anything but a seal follows the last one.
+    /// Ends a checkpoint, unless no record was written since the last one.
     Seal,
     /// An operator accepts a jump of the leader's clock.
     ClockAccept {
-        /// Who: the public id of the admin token.
         actor: String,
     },
     /// Gives a grant a new token.
     GrantRotate(GrantRotate),
-    /// Makes a token that one node may join with, once.
+    /// Creates a single-use token with which a node can join.
     JoinTokenPut(JoinTokenPut),
-    /// A node joins: uses up a token and is given an id. Safe to repeat.
+    /// Uses up a join token and assigns the joining node an ID. Safe to repeat.
     Join(Join),
-    /// Lets commands up to this version in, once every member knows them. Never lowers it.
+    /// Raises the cluster version, if every member supports the new one. Never lowers it.
     Version {
-        /// The version.
         version: u16,
     },
-    /// A lone survivor was made the cluster.
+    /// Records that the cluster was recovered from a single surviving node.
     Recover {
-        /// Who did it.
         actor: String,
-        /// Why, in a line.
+        /// A single line.
         reason: String,
     },
-    /// The log is signed by another key from here on.
+    /// Changes the audit log's signing key.
     KeyChange {
-        /// Who: the public id of the admin token.
         actor: String,
         /// C2SP verifier key of the new log key.
         log_key: String,
     },
-    /// Takes over what was used of quotas in the log that this one continues.
+    /// Imports quota usage from the cluster whose audit log this one continues.
     CountersPut {
-        /// Who: the public id of the admin token.
         actor: String,
         /// At most `limits::COUNTERS_PUT`.
         counters: Vec<Counter>,
     },
-    /// A server gave a grant something to hand back. Safe to repeat.
+    /// Stores handles that a server has issued to a grant. Safe to repeat.
     HandlesPut {
-        /// Which grant.
         grant: GrantId,
         /// At most `limits::HANDLES_PUT`.
         handles: Vec<Handle>,
     },
-    /// As `Intent`, with arguments whose values the policy wants in the record.
+    /// Like `Intent`, with the argument values that the policy records as plaintext.
     IntentClear {
-        /// The intent.
         intent: Intent,
         /// At most `limits::CLEAR` for each of its calls.
         clear: Vec<Clear>,
     },
-    /// Gives a grant the key by which its calls of a day are committed to. Safe to repeat.
+    /// Stores the key for the commitments of one grant and day. Safe to repeat.
     DayKeyPut {
-        /// Which grant.
         grant: GrantId,
         /// Days since the Unix epoch.
         day: u32,
-        /// Random.
         key: DayKey,
     },
-    /// Destroys such a key.
+    /// Deletes a day key (crypto-shredding).
     Erase {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// Which grant.
         grant: GrantId,
         /// Days since the Unix epoch.
         day: u32,
     },
-    /// Somebody reads or exports records.
+    /// Records that the audit log was read or exported.
     Access {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// What is done: `read`, `disclose`, `backup`.
+        /// The kind of access: `read`, `disclose`, `backup`.
         action: String,
-        /// What was asked for; empty for all.
+        /// Which records were requested; empty for all.
         query: String,
     },
-    /// A server names other tools than it did. Safe to repeat.
+    /// Records that a server's tool list has changed. Safe to repeat.
     ManifestPut {
-        /// Which server.
         server: ServerId,
-        /// How many tools.
+        /// The number of tools.
         tools: u32,
         /// SHA-256 of the list.
         hash: [u8; 32],
     },
-    /// Tells how many records grants have. Repeated until it makes none.
+    /// Records how many audit records each grant has. Repeated until it writes no record.
     Census,
     /// Lets the nodes delete old records.
     Prune {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// What goes, and what stands for it.
         pruned: Pruned,
     },
-    /// As `Outcome`, with what made it so.
+    /// Like `Outcome`, with a cause.
     OutcomeCause {
-        /// The outcome.
         outcome: Outcome,
-        /// A word, as `reply_too_large`.
+        /// One word, such as `reply_too_large`.
         cause: String,
     },
-    /// As `IntentClear`, with more to say of it.
+    /// Like `IntentClear`, with the client's address and the input round that the call resumes.
     IntentFrom(IntentFrom),
-    /// As `Outcome`, of a call that the server asked back about.
+    /// Like `Outcome`, for a call whose server asked for more input.
     OutcomeAsks {
-        /// The outcome.
         outcome: Outcome,
-        /// The call goes on once a client of the grant names this: what was reserved holds for the
-        /// next round too.
+        /// The handle with which a client of the grant resumes the call. The call's quota
+        /// reservations carry over to that next round.
         asks: Handle,
     },
-    /// As `Prune`, with the time from which on records stay: keys of earlier days go too, since
-    /// nothing is left that they open.
+    /// Like `Prune`, and also deletes the day keys that no remaining record needs.
     PruneBefore {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// What goes, and what stands for it.
         pruned: Pruned,
-        /// Of the first record that stays, or earlier.
+        /// The time of the first retained record, or an earlier time.
         #[serde(with = "crate::times::micros")]
         since: Micros,
     },
     /// Removes a policy that no grant needs.
     PolicyRemove {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// Which policy.
         name: String,
-        /// The revision that it was decided on; none: whatever it is.
+        /// The expected current revision; `None` skips the check.
         expected: Option<u64>,
     },
-    /// Changes credentials, or the keys that seal them.
+    /// Changes credentials, or the keys that encrypt them.
     Vault(VaultCommand),
-    /// As `Outcome`, `OutcomeCause` and `OutcomeAsks`, with the credentials that were sent.
+    /// Like `Outcome`, `OutcomeCause` and `OutcomeAsks`, with the credentials that were sent.
     OutcomeSent {
-        /// The outcome.
         outcome: Outcome,
-        /// What made it so.
+        /// As in `OutcomeCause`.
         cause: Option<String>,
-        /// What the client names to go on.
+        /// As in `OutcomeAsks`.
         asks: Option<Handle>,
-        /// Name and version of each.
+        /// The name and version of each credential.
         credentials: Vec<(String, u64)>,
     },
-    /// Changes sign-ins and connections.
+    /// Changes SSO sign-ins and upstream OAuth connections.
     OAuth(Box<OAuthCommand>),
-    /// As `IntentFrom`, of a person who has signed in.
+    /// Like `IntentFrom`, for a call under an SSO sign-in.
     IntentSignedIn(IntentFrom, SignedIn),
-    /// Changes inventories, roles, sums and requests.
+    /// Changes tool inventories, roles, label counters and approval requests.
     Tools(Box<ToolCommand>),
-    /// As `IntentFrom` and `IntentSignedIn`, with the controls of each element.
+    /// Like `IntentFrom` and `IntentSignedIn`, with the [`Controls`] of each call.
     IntentControlled(IntentFrom, Option<SignedIn>, Vec<Controls>),
-    /// As `OutcomeSent`, of a call whose result has rules or labels.
+    /// Like `OutcomeSent`, for a call whose response has filtering rules or data labels.
     OutcomeInspected {
-        /// The outcome.
         outcome: Outcome,
-        /// What made it so.
+        /// As in `OutcomeCause`.
         cause: Option<String>,
-        /// What the client names to go on.
+        /// As in `OutcomeAsks`.
         asks: Option<Handle>,
         /// Name and version of each credential that was sent.
         credentials: Vec<(String, u64)>,
-        /// What the policy made of the result.
+        /// The result of response filtering and labelling.
         inspected: Inspected,
     },
     /// See [`ConsoleCommand`].
     Console(Box<ConsoleCommand>),
-    /// Asks for admission of decided calls. It replaces all earlier variants for intents: new data
-    /// is a new [`IntentField`].
+    /// Asks for admission of evaluated calls. It replaces all earlier variants for intents: new
+    /// data is a new [`IntentField`].
     IntentWith(IntentFrom, Vec<IntentField>),
     /// Ends an admitted call. It replaces all earlier variants for outcomes: new data is a new
     /// [`OutcomeField`].
     OutcomeWith(Outcome, Vec<OutcomeField>),
     /// Sets which payloads are captured by default, and for how long. Safe to repeat.
     CapturePut {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// The new setting.
         setting: CaptureSetting,
     },
     /// Writes the next part of an unfinished baseline. Safe to repeat.
@@ -436,13 +406,12 @@ pub enum Command {
     Sender(Box<SenderCommand>),
     /// See [`UserCommand`].
     User(Box<UserCommand>),
-    /// Stores sealed day keys. A day keeps its first key, and an erased day stays erased.
+    /// Stores encrypted day keys. A day keeps its first key, and an erased day stays erased.
     SealedKeysPut {
-        /// Which grant.
         grant: GrantId,
         /// By day since the Unix epoch; at most `limits::DAY_KEYS_PUT`.
         keys: Vec<(u32, SealedDayKey)>,
-        /// These are the keys that are stored as plaintext, and not new ones.
+        /// Whether these keys replace ones that are stored as plaintext, instead of being new.
         replaces: bool,
     },
 }
@@ -502,8 +471,8 @@ impl From<OAuthCommand> for Command {
 }
 
 impl Command {
-    /// The cluster's version from which on this command is applied. Members below it cannot read
-    /// it, nor the batch that it stands in.
+    /// The lowest cluster version in which this command is applied. Older members can decode
+    /// neither the command nor a batch that contains it.
     #[must_use]
     pub fn version(&self) -> u16 {
         match self {

@@ -21,7 +21,7 @@ use crate::rows::console::{
     self as rows, ChangeControl, ChangeRequest, ConsoleRow, FormerText, PolicyAuthors,
 };
 
-/// All rows, and what is made from them.
+/// The stored rows and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ConsoleTables {
     control: Option<ChangeControl>,
@@ -58,7 +58,7 @@ impl ConsoleTables {
         }
     }
 
-    /// Takes one row in and says which one it is; none: it is of no table here.
+    /// Loads one row and returns its identity; `None` if the key belongs to none of these tables.
     pub(crate) fn load(
         &mut self,
         key: &[u8],

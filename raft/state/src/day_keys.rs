@@ -1,8 +1,8 @@
 //! Day keys: one for each grant and UTC day, for commitments and payloads.
 //!
-//! Keys are sealed with the payload secret and stored on disk. Memory holds only which days have a
-//! key, and the keys that calls still use. A key from before `SEALED_DAY_KEYS`, or from before the
-//! payload secret exists, is in memory as plaintext until the leader seals it.
+//! Keys are encrypted with the payload secret and stored on disk. Memory holds only which days have
+//! a key, and the keys that calls still use. A key from before `SEALED_DAY_KEYS`, or from before
+//! the payload secret exists, is in memory as plaintext until the leader encrypts it.
 
 mod day_set;
 mod disk_rows;
@@ -25,15 +25,15 @@ use crate::{State, codec, limits};
 /// How the key of a grant's day is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoredDayKey {
-    /// It has yet to be sealed.
+    /// Not encrypted yet.
     Plain(DayKey),
-    /// The payload secret opens it.
+    /// Encrypted with the payload secret.
     Sealed(SealedDayKey),
-    /// It must be read from the store; see [`DiskDayKey`].
+    /// Not in memory: it must be read from the store. See [`DiskDayKey`].
     OnDisk,
 }
 
-/// The days of one grant that have, or had, a sealed key.
+/// The days for which one grant has, or had, an encrypted key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GrantDays {
     stored: DaySet,
@@ -61,7 +61,7 @@ impl GrantDays {
     }
 }
 
-/// What memory holds about sealed keys.
+/// The in-memory index of encrypted day keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SealedKeyTables {
     pub(crate) grants: BTreeMap<GrantId, GrantDays>,
@@ -125,7 +125,8 @@ impl State {
         }
     }
 
-    /// Whether a grant's day has a key, or had one that was erased. It then gets no other.
+    /// Whether a grant's day has a key, or had one that was erased. Such a day never gets a new
+    /// key.
     #[must_use]
     pub fn has_had_day_key(&self, grant: &GrantId, day: u32) -> bool {
         let days = self.sealed_keys.grants.get(grant);
@@ -140,7 +141,7 @@ impl State {
         plain.chain(sealed.flat_map(|days| days.stored.iter()))
     }
 
-    /// The keys that have yet to be sealed, by grant and day. None stands for an erased key.
+    /// The keys that are not encrypted yet, by grant and day. `None` stands for an erased key.
     pub fn plain_day_keys(&self) -> impl ExactSizeIterator<Item = (GrantId, u32, Option<DayKey>)> {
         let keys = self.day_keys.iter();
         keys.map(|((grant, day), key)| (*grant, *day, *key))
@@ -169,7 +170,7 @@ impl State {
         CommandResult::Put { revision, changed }
     }
 
-    /// Stores sealed keys: new ones, or with `replaces` those that are stored as plaintext.
+    /// Stores encrypted keys: new ones or, with `replaces`, ones that are now stored as plaintext.
     pub(crate) fn sealed_keys_put(
         &mut self,
         entry: &mut Entry,

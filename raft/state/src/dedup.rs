@@ -9,8 +9,8 @@ use crate::planted::{self, Bug};
 use crate::rows::{AppliedSequences, Row};
 
 impl State {
-    /// Notes the batch. False: it was applied before, or is so far behind that nobody can tell;
-    /// such a one was given up long ago by its proposer.
+    /// Marks the batch as applied. Returns false if it was applied before, or is too old to tell.
+    /// The proposer gave up on such an old batch long ago.
     pub(crate) fn first_time(&mut self, entry: &mut Entry, place: BatchId) -> bool {
         let key = (place.node, place.boot);
         let Some(seen) = self.seen.get_mut(&key) else {
@@ -41,7 +41,7 @@ impl State {
         new || planted::is(Bug::SkipDedup)
     }
 
-    /// Makes room for one more boot: the node's oldest goes, or the oldest of all.
+    /// Makes room for one more boot by evicting the node's oldest boot, or the oldest of all nodes.
     fn forget_boots(&mut self, entry: &mut Entry, node: u32) {
         let of_node = || self.seen.range((node, 0)..=(node, u64::MAX));
         let oldest = if of_node().count() >= limits::BOOTS_PER_NODE {
@@ -60,7 +60,7 @@ impl State {
 }
 
 impl AppliedSequences {
-    /// True where `sequence` is new; it no longer is then.
+    /// Marks `sequence` as applied, and returns whether it was new.
     fn note(&mut self, sequence: u64) -> bool {
         if let Some(ahead) = sequence
             .checked_sub(self.highest)

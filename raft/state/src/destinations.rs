@@ -1,4 +1,4 @@
-//! Destinations for audit events, notifications and checkpoints, and how far each has been served.
+//! Destinations for audit events, notifications and checkpoints, and their delivery positions.
 
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -16,7 +16,7 @@ use crate::effects::{Bound, CommandResult};
 use crate::rows::Row;
 use crate::{GATE_ACTOR, State, limits};
 
-/// The result of a command that finds everything as it should be.
+/// The result of a command that had nothing to change.
 pub(crate) const UNCHANGED: CommandResult = CommandResult::Put {
     revision: 0,
     changed: false,
@@ -25,18 +25,16 @@ pub(crate) const UNCHANGED: CommandResult = CommandResult::Put {
 /// A destination as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Destination {
-    /// Its name.
     pub name: String,
-    /// The index of the record of its last change, so no two destinations ever share one.
+    /// The index of the audit record of the last change, so no two destinations ever share a
+    /// revision.
     pub revision: u64,
-    /// Its settings.
     pub settings: DestinationSettings,
-    /// How far it has been served.
     pub position: DeliveryPosition,
 }
 
 impl Destination {
-    /// Its URL without the parts that may be secret.
+    /// The URL without the parts that may be secret.
     #[must_use]
     pub fn shown_url(&self) -> Option<String> {
         self.settings.url.as_deref().map(redact::url)
@@ -108,7 +106,7 @@ impl State {
         result
     }
 
-    /// `Conflict`: the name belongs to a destination that gets something else.
+    /// Returns `Conflict` if the name belongs to a destination for another kind of data.
     fn destination_put(
         &mut self,
         entry: &mut Entry,
@@ -189,7 +187,8 @@ impl State {
         Ok(DONE)
     }
 
-    /// Moves every export past the records below `before`, and names those that lose some.
+    /// Moves every export past the records below `before`. Returns the exports that skipped
+    /// records.
     pub(crate) fn skip_exports_to(&mut self, entry: &mut Entry, before: u64) -> Vec<String> {
         let mut skipped = Vec::new();
         for (name, destination) in &mut self.destinations {

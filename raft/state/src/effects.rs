@@ -12,30 +12,29 @@ use crate::command::{BatchId, CallId, Cause, GrantId, Micros, ServerId};
 use crate::limits;
 use tollbook_audit::frame::Frame;
 
-/// A row to write, or to delete where there is no value.
+/// A row's key and its new value; `None` deletes the row.
 pub type Write = (Vec<u8>, Option<Vec<u8>>);
 
 /// Everything that one entry changes outside the state itself.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Effects {
-    /// The entry's time by the log.
+    /// The entry's replicated time.
     pub t: Micros,
-    /// All rows that changed, ordered by row, always with the meta row: written together they are
-    /// one atomic step.
+    /// All changed rows in row order, always including the meta row. They must be written
+    /// atomically.
     pub writes: Vec<Write>,
     /// Frames for the audit log, in order.
     pub frames: Vec<Frame>,
     /// The ciphertexts that the frames' records refer to: one write for each file, in order.
     pub payloads: Vec<PayloadWrite>,
-    /// For the proposer. None for entries that carry no batch, that were applied before, or whose
-    /// place cannot be read.
+    /// The results for the proposer. `None` if the entry has no batch, the batch is a duplicate, or
+    /// its ID cannot be decoded.
     pub receipts: Option<Receipts>,
-    /// The entry's batch could not be read, or not be applied. On `UnknownVersion` the node must
-    /// stop: a newer one has applied what this one skipped.
+    /// Why the entry's batch could not be decoded or applied. On `UnknownVersion` the node must
+    /// stop, because a newer node has applied what this one skipped.
     pub rejected: Option<Rejection>,
-    /// What may be signed once it is durable.
+    /// A checkpoint that may be signed once the entry is durable.
     pub sealed: Option<Sealed>,
-    /// Objects that changed.
     pub changed: Changed,
 }
 
@@ -50,105 +49,100 @@ pub struct PayloadWrite {
     pub bytes: Vec<u8>,
 }
 
-/// What a batch came to.
+/// The results of one batch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Receipts {
-    /// Which batch.
     pub place: BatchId,
     /// One for each command, in order.
     pub results: Vec<CommandResult>,
 }
 
-/// What one command came to.
+/// The result of one command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CommandResult {
     /// All elements of the intent may be forwarded.
     Admitted(Vec<AdmittedCall>),
-    /// The object stands at another revision than the change was made on (0: it does not exist),
-    /// or is a grant that was revoked.
+    /// The object is not at the expected revision, or is a revoked grant.
     Conflict {
-        /// The object's revision.
+        /// The object's current revision; 0 if it does not exist.
         revision: u64,
     },
     /// At least one element is denied, so none may be forwarded.
     Denied(Vec<ElementResult>),
-    /// A bound is reached. Nothing was recorded or charged.
+    /// A system limit is reached. Nothing was recorded or charged.
     Full(Bound),
-    /// A server that grants point at is not removed.
+    /// The server or policy cannot be removed, because grants still use it.
     InUse {
-        /// The first grant that points at it.
+        /// The first of those grants.
         grant: GrantId,
-        /// How many do.
+        /// The number of those grants.
         count: u64,
     },
     /// The node may not join.
     JoinRefused(JoinRefusal),
     /// The node may join under this id.
     Joined {
-        /// Its id, which no node had before.
+        /// A node ID that was never used before.
         node: u32,
     },
     /// Another grant that is not revoked has this label.
     LabelTaken {
-        /// That grant.
         grant: GrantId,
     },
     /// Another server has this name.
     NameTaken {
-        /// That server.
         server: ServerId,
     },
-    /// A person's approval, refusal or review does not count.
+    /// An approval, a rejection or a label counter reset was not accepted.
     NotDecided(NotDecided),
-    /// What the command names does not exist.
+    /// The object that the command names does not exist.
     NotFound,
-    /// No such call is open, nor awaited late.
+    /// The call is not open, and cannot get a late outcome.
     NotOpen,
-    /// A member's program does not know commands of that version.
+    /// A member's binary does not support the requested cluster version.
     NotSpoken {
         /// The first such member.
         node: u32,
-        /// The highest version that it knows; 0 where it never started.
+        /// The highest version that the member supports; 0 if it has never started.
         speaks: u16,
     },
-    /// Nothing but seals since the last seal, so there is nothing to seal.
+    /// No record was written since the last checkpoint.
     NothingToSeal,
-    /// The object stands at this revision now.
+    /// The object was stored.
     Put {
-        /// Its revision.
+        /// The object's current revision.
         revision: u64,
-        /// False: it was so before, and no record was made.
+        /// False if nothing had to change, in which case no record was written.
         changed: bool,
     },
     /// Done, with `count` records from index `first` on.
     Recorded {
-        /// Index of the first record.
         first: u64,
-        /// How many.
         count: u64,
     },
-    /// The command is not what a sound proposer sends. Nothing was recorded or charged.
+    /// No correct proposer sends this command. Nothing was recorded or charged.
     Rejected(Rejection),
-    /// The log is sealed.
+    /// A checkpoint is ready to be signed.
     Sealed(Sealed),
     /// Open calls were closed as `unknown`.
     Settled {
-        /// How many.
+        /// The number of closed calls.
         closed: u64,
-        /// More of them wait for another `Settle`.
+        /// More calls remain for another `Settle`.
         more: bool,
     },
-    /// The node is known to have started as often or more: its disk was set back, or copied. It
+    /// The node's start count has not increased, so its disk was rolled back or copied. The node
     /// must not serve.
     StartRefused {
-        /// The newest start that is known.
+        /// The highest known start count.
         start: u64,
-        /// Its boot.
+        /// The boot ID of that start.
         boot: u64,
     },
-    /// Decided under revisions that are no longer in force. Nothing was recorded or charged.
+    /// The command was prepared under revisions that are no longer active. Nothing was recorded or
+    /// charged.
     Stale,
-    /// The grant is not live.
+    /// The grant is not active.
     Unauthorised(Unauthorised),
 }
 
@@ -187,34 +181,34 @@ impl From<Rejection> for CommandResult {
     }
 }
 
-/// Why a person's decision does not count.
+/// Why an approver's decision, or a change that needs approval, was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum NotDecided {
-    /// A change is its approver's own.
+    /// The approver is the change's author.
     #[error("you cannot approve your own change; ask another approver")]
     Author,
-    /// A change does not wait any more.
+    /// The change is no longer pending.
     #[error("the change was already decided, or its target has changed since; propose it again")]
     Outdated,
     /// A change came without the approval that it needs.
     #[error("this change requires two-person approval; repeat it to request approval")]
     Alone,
-    /// Changes could no longer be approved.
+    /// Too few approvers would remain to approve changes.
     #[error("two-person approval requires at least two approvers; see `tollbook role add`")]
     TooFew,
-    /// The person is no approver.
+    /// The user is not an approver.
     #[error("only a user with the role `approver` can approve or reject; see `tollbook role add`")]
     NoRole,
     /// The approver is limited to other servers.
     #[error("your role is limited to the calls of other servers; ask another approver")]
     Limited,
-    /// The person owns the grant.
+    /// The approver owns the grant.
     #[error("you cannot decide on your own calls or label counters; ask another approver")]
     Owner,
-    /// Somebody has refused.
+    /// An approver has already rejected the request.
     #[error("the request was rejected, and stays rejected until it expires")]
     Refused,
-    /// The person has approved before.
+    /// This approver has already approved the request.
     #[error("you have already approved this request; each approver counts once")]
     Twice,
     /// See [`crate::ApprovalStatus::Void`].
@@ -225,61 +219,58 @@ pub enum NotDecided {
     Void,
 }
 
-/// A call that may be forwarded once, within its deadline.
+/// A call that may be forwarded once, within its timeout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdmittedCall {
-    /// Its id.
     pub call: CallId,
-    /// When, by the log.
+    /// The replicated time of admission.
     pub t: Micros,
-    /// Index of its intent record.
+    /// The index of the call's intent record.
     pub index: u64,
     /// Hash of the frame that holds the record.
     pub frame: [u8; 32],
 }
 
-/// What became of one element of a denied intent.
+/// The result for one call of a denied intent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ElementResult {
-    /// Denied itself.
+    /// This call was denied.
     Denied(Denial),
     /// Not denied, and not run because another element was.
     NotRun(CallId),
 }
 
-/// All that an answer to a denied call needs.
+/// The details of a denial, for the response to the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denial {
-    /// Its id.
     pub call: CallId,
-    /// When, by the log.
+    /// The replicated time of the denial.
     pub t: Micros,
-    /// Index of its intent record.
+    /// The index of the call's intent record.
     pub index: u64,
     /// Hash of the frame that holds the record.
     pub frame: [u8; 32],
-    /// What decided.
     pub by: DeniedBy,
-    /// The pointer that people read.
+    /// The rule's human-readable path.
     pub rule: String,
-    /// RFC 6901 pointer into the policy, where a place in it decided.
+    /// An RFC 6901 pointer to the part of the policy that denied the call, if there is one.
     pub pointer: Option<String>,
     /// A word such as `indeterminate`, `limit` or `ask`; none for a plain match.
     pub reason: Option<&'static str>,
     /// The policy's `on_deny`.
     pub message: Option<String>,
-    /// The request for approval that it waits for or that was refused, and when that ends.
+    /// The ID and expiry of the call's pending or rejected approval request.
     pub request: Option<(String, Micros)>,
-    /// What else its agent can act on.
+    /// Further information that the agent can act on.
     pub hint: Option<DenialHint>,
 }
 
 /// What the state knows about a denial, beyond its record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DenialHint {
-    /// The limit's window ends then.
+    /// The time at which the limit's window ends.
     ResetsAt(Micros),
-    /// The rule matched because of what the user has received.
+    /// The rule matched because of the user's label counters.
     Seen,
     /// This request for the same tool is approved, for other arguments.
     OtherApproved(Box<str>),
@@ -287,7 +278,7 @@ pub enum DenialHint {
     Rejected(Box<str>),
 }
 
-/// Who denied.
+/// The source of a denial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeniedBy {
     /// This row of the policy's limits.
@@ -299,18 +290,15 @@ pub enum DeniedBy {
 /// Why a grant may not call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unauthorised {
-    /// Its time is over.
     Expired,
-    /// Its time has not begun.
     NotYetValid,
-    /// It was revoked.
     Revoked,
-    /// There is none.
+    /// The grant does not exist.
     Unknown,
 }
 
 impl Unauthorised {
-    /// As records spell it.
+    /// The reason's name in records.
     #[must_use]
     pub fn text(self) -> &'static str {
         match self {
@@ -325,30 +313,28 @@ impl Unauthorised {
 /// Why a node may not join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinRefusal {
-    /// The token's time is over.
+    /// The join token has expired.
     Expired,
     /// Another node has this verifier key.
     KeyTaken {
-        /// That node.
         node: u32,
     },
     /// Another node has this name.
     NameTaken {
-        /// That node.
         node: u32,
     },
     /// There is no such token, or it expired long ago.
     Unknown,
     /// Another node joined with the token, or this one did and was removed since.
     Used {
-        /// That node.
+        /// The node that joined with the token.
         node: u32,
     },
-    /// A token of this id, but not this one.
+    /// The token's ID is known, but its hash does not match.
     WrongHash,
 }
 
-/// Which bound is reached.
+/// The system limit that a command has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
     /// `limits::COUNTERS`.
@@ -377,11 +363,11 @@ pub enum Bound {
     OpenPerGrant,
     /// `limits::OWNER_LABELS`.
     OwnerLabels,
-    /// As many as `limits::GRANTS`.
+    /// Users with label counters: at most `limits::GRANTS`.
     OwnersWithSums,
-    /// Changes that wait for a second person.
+    /// `limits::CHANGES`.
     Changes,
-    /// One-time links and sessions of people.
+    /// `limits::TICKETS`.
     Tickets,
     /// `limits::STAFF`.
     Staff,
@@ -403,7 +389,7 @@ pub enum Bound {
     UsedProofs,
 }
 
-/// How many of what there may be: `262144 grants`.
+/// Formats the limit with its unit: `262144 grants`.
 impl fmt::Display for Bound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (limit, what) = self.limit();
@@ -412,7 +398,7 @@ impl fmt::Display for Bound {
 }
 
 impl Bound {
-    /// How many there may be, and of what.
+    /// The limit's value, and the name of what it counts.
     pub(crate) fn limit(self) -> (usize, &'static str) {
         match self {
             Self::Counters => (limits::COUNTERS, "quota counters"),
@@ -447,87 +433,82 @@ impl Bound {
 /// What is wrong with a batch or a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Rejection {
-    /// A change set has a command that is unknown, or is no change.
+    /// A change set contains a command that is unknown, or is not an administrator's change.
     #[error("the change set contains a command that it cannot have")]
     ChangeSet,
-    /// A decision that its policy cannot have made: an allow without policy, `no_policy` with one.
+    /// The decision is impossible under the grant's policy: an allow without a policy, or
+    /// `no_policy` with one.
     #[error("the decision does not match the policy that it names")]
     Decision,
-    /// A call id that is in use.
     #[error("the call id is in use")]
     DuplicateCall,
-    /// An intent of no elements.
     #[error("the intent has no elements")]
     Empty,
-    /// A token that expires at once, or too late.
+    /// The token would expire at once, or too far in the future.
     #[error("the token's expiry is in the past or too far in the future")]
     Expires,
-    /// The log has begun.
+    /// A second genesis command.
     #[error("the audit log is already initialized")]
     Genesis,
-    /// It would delete what a legal hold covers.
+    /// The command would delete data that a legal hold covers.
     #[error("a legal hold covers these records; see `tollbook audit hold list`")]
     Held,
-    /// It would delete records that an export still needs.
+    /// The command would delete records that an export still needs.
     #[error("an export has not received these records yet; see `tollbook destination list`")]
     NotExported,
     /// A text that must be one line is empty or holds a control character.
     #[error("a single-line text is empty or contains a control character")]
     Line,
-    /// A limit's `max` that no counter may reach.
+    /// A limit's `max`, or an imported counter, is over `limits::AMOUNT_MAX`.
     #[error("a limit's max is over {}", crate::limits::AMOUNT_MAX)]
     Max,
-    /// The log has not begun.
+    /// A command before the genesis command.
     #[error("the audit log is not initialized yet")]
     NoGenesis,
     /// A row that the policy's tables do not have.
     #[error("row {row} is not in the policy's tables")]
     Row {
-        /// Its number.
         row: u32,
     },
     /// Sequence numbers begin at 1.
     #[error("the batch has the number 0; the first of a node is 1")]
     Sequence,
-    /// A program that knows less than what the cluster's commands are.
+    /// The node's binary does not support the cluster's version.
     #[error("the cluster is at version {cluster}, which this binary does not support")]
     Speaks {
-        /// The cluster's version.
         cluster: u16,
     },
     /// Starts are counted from 1.
     #[error("the node counts this start as 0; its first is 1")]
     Start,
-    /// More or longer than a named limit allows.
+    /// A count or size exceeds its limit.
     #[error("`{what}` is over its limit of {limit}")]
     TooLarge {
-        /// What.
+        /// The name of the oversized field.
         what: &'static str,
-        /// The limit.
         limit: usize,
     },
-    /// The batch does not decode.
     #[error("the batch cannot be read")]
     Undecodable(#[source] CodecError),
-    /// A command that not every member knows. The whole batch is passed over: a member that does
-    /// not know the command cannot read any of it.
+    /// The command is newer than the cluster version. The whole batch is skipped, because a member
+    /// that does not know the command cannot decode any of it.
     #[error(
         "the command requires cluster version {command}, but the cluster is at version {cluster}"
     )]
     Version {
         /// The command's version.
         command: u16,
-        /// The cluster's.
+        /// The cluster's version.
         cluster: u16,
     },
 }
 
-/// A size of the log and the root of its tree there.
+/// A checkpoint to sign: a size of the audit log, and the root hash at that size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sealed {
-    /// Records, the seal included.
+    /// The number of records, including the seal record.
     pub size: u64,
-    /// RFC 6962 root over them.
+    /// The RFC 6962 root hash of those records.
     pub root: [u8; 32],
     /// The three lines that are signed.
     pub body: Vec<u8>,
@@ -536,22 +517,21 @@ pub struct Sealed {
 /// Objects that an entry changed, each named once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changed {
-    /// Made, changed, or revoked.
+    /// Created, updated or revoked.
     pub grants: Vec<GrantId>,
-    /// A new revision is in force.
+    /// A new revision is active, or the policy was removed.
     pub policies: Vec<String>,
-    /// Made, changed, or removed.
+    /// Created, updated or removed.
     pub servers: Vec<ServerId>,
-    /// The log's key changed.
+    /// The audit log's signing key changed.
     pub log_key: bool,
     /// The membership changed.
     pub members: bool,
-    /// Credentials or the keys that seal them changed.
+    /// Credentials, or the keys that encrypt them, changed.
     pub vault: bool,
 }
 
 impl Changed {
-    /// Nothing changed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.grants.is_empty()

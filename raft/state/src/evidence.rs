@@ -17,11 +17,11 @@ use crate::text;
 use tollbook_audit::tile::TILE_HASHES;
 use tollbook_audit::{Head, Record, hex, record};
 
-/// Microseconds of a day.
 pub(crate) const DAY_US: u64 = 86_400_000_000;
 
 impl State {
-    /// Destroys the key: nobody can show any more what a grant's calls of that day said.
+    /// Deletes a day key (crypto-shredding), so that the arguments of the grant's calls on that day
+    /// can no longer be verified.
     pub(crate) fn erase(
         &mut self,
         entry: &mut Entry,
@@ -73,7 +73,7 @@ impl State {
         CommandResult::Recorded { first, count: 1 }
     }
 
-    /// A server names other tools than it did. The same again says nothing.
+    /// Records that a server's tool list has changed. The same hash again writes no record.
     pub(crate) fn manifest_put(
         &mut self,
         entry: &mut Entry,
@@ -105,8 +105,9 @@ impl State {
         CommandResult::Recorded { first, count: 1 }
     }
 
-    /// Tells the newest `gs` of each grant that has had a record since the last census: some of
-    /// them at a time, each grant once, whatever is recorded meanwhile.
+    /// Records the latest `gs` (record count) of each grant that has new records since the last
+    /// census. Each command handles a bounded batch, and visits no grant twice, even if it gets
+    /// more records meanwhile.
     pub(crate) fn census(&mut self, entry: &mut Entry) -> CommandResult {
         let first = self.next_index(entry);
         let upto = self.census.and_then(|census| census.upto);
@@ -133,7 +134,7 @@ impl State {
         self.recorded_since(entry, first)
     }
 
-    /// Tells the newest `gs` of these grants alone. The daily census does not change.
+    /// Records the latest `gs` of these grants only. The daily census is not affected.
     pub(crate) fn census_of(&self, entry: &mut Entry, grants: &[GrantId]) -> CommandResult {
         if let Err(rejection) = too_large("grants", grants.len(), limits::CENSUS_GRANTS) {
             return CommandResult::Rejected(rejection);
@@ -144,14 +145,15 @@ impl State {
             .iter()
             .filter_map(|id| Some((**id, *self.gs.get(*id)?)));
         self.write_census(entry, &counted.collect::<Vec<_>>());
-        // A grant that is not here any more may have had records.
+        // A deleted grant may have had records, so only existing grants are reported as unused.
         let is_unused = |id: &GrantId| self.grants.contains_key(id) && !self.gs.contains_key(id);
         let unused = grants.into_iter().copied().filter(is_unused);
         self.write_unused(entry, &unused.collect::<Vec<_>>());
         self.recorded_since(entry, first)
     }
 
-    /// Older verifiers reject a count of zero, so these grants have a field of their own.
+    /// Records grants that have no records. Older verifiers reject a count of zero, so these grants
+    /// have a field of their own.
     pub(crate) fn write_unused(&self, entry: &mut Entry, unused: &[GrantId]) {
         for part in unused.chunks(tollbook_audit::limits::UNUSED_MAX) {
             let names: Vec<String> = part.iter().map(text::grant).collect();
@@ -179,7 +181,8 @@ impl State {
         }
     }
 
-    /// Lets the nodes delete records that a checkpoint covers. Only ever more of them.
+    /// Lets the nodes delete records that a checkpoint covers. The pruning point only moves
+    /// forward.
     pub(crate) fn prune(
         &mut self,
         entry: &mut Entry,
@@ -208,7 +211,7 @@ impl State {
         CommandResult::Recorded { first, count: 1 }
     }
 
-    /// As `prune`, and the keys of days go whose records go.
+    /// Like `prune`, and also starts deleting the day keys of the pruned records.
     pub(crate) fn prune_before(
         &mut self,
         entry: &mut Entry,
@@ -223,7 +226,7 @@ impl State {
         result
     }
 
-    /// Whether a day has begun since the last census, or since the log did.
+    /// Whether a new day has begun since the last census or, before the first one, since genesis.
     #[must_use]
     pub fn census_is_due(&self) -> bool {
         let begun = self.origin.as_ref().map(|origin| day_of(origin.created));
@@ -231,14 +234,14 @@ impl State {
         last.is_some_and(|last| last < day_of(self.meta.now))
     }
 
-    /// Hash of the tools that a server named last.
+    /// The hash of a server's most recent tool list.
     #[must_use]
     pub fn manifest(&self, server: &ServerId) -> Option<&[u8; 32]> {
         self.manifests.get(server)
     }
 }
 
-/// Whether these can be the hashes that each level of a tree has in its last tile.
+/// Whether `edge` has the right number of hashes for each level's last tile in a tree of this size.
 fn is_edge(size: u64, edge: &[Vec<[u8; 32]>]) -> bool {
     const WIDTH: u64 = TILE_HASHES as u64;
     let mut left = size;

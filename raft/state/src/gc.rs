@@ -16,14 +16,14 @@ use crate::rows::{Grant, Row, SenderRow, Sweep};
 use crate::text;
 
 impl Grant {
-    /// From when on it is over, as far as is known now.
+    /// When the grant was revoked, or else when it expires.
     pub(crate) fn end(&self) -> Option<Micros> {
         self.revoked_at.or(self.expires)
     }
 }
 
 impl State {
-    /// Before the entry has its own effects.
+    /// Runs one round of garbage collection. Called before an entry's own commands.
     pub(crate) fn forget(&mut self, entry: &mut Entry) {
         self.forget_counters(entry);
         self.forget_rounds(entry);
@@ -40,9 +40,10 @@ impl State {
         }
     }
 
-    /// Forgets up to `most` grants that ended at or before `before`, the first to end first.
+    /// Deletes up to `most` grants that ended at or before `before`, earliest first.
     pub(crate) fn forget_grants(&mut self, entry: &mut Entry, before: Micros, most: usize) {
-        // Few wait for what is missing to them, and not for long.
+        // Scan only a bounded prefix: few grants wait for an open call or a census, and not for
+        // long.
         let ended = self
             .ended
             .iter()
@@ -53,7 +54,7 @@ impl State {
         if ended.is_empty() {
             return;
         }
-        // Its late outcome would have a number that the grant no longer counts.
+        // Stop accepting late outcomes: they would need a `gs`, which is deleted with the grant.
         let settled = self.settled.values();
         let settled = settled.filter(|settled| ended.contains(&settled.grant));
         let settled: Vec<_> = settled.map(|settled| settled.call).collect();
@@ -65,13 +66,13 @@ impl State {
         }
     }
 
-    /// Whether no call of the grant is open, and a census told how many records it has.
+    /// Whether the grant has no open call, and a census has recorded its current record count.
     fn is_done_with(&self, grant: &GrantId) -> bool {
         self.open_count_of(grant) == 0 && self.gs.get(grant) == self.counted.get(grant)
     }
 
-    /// With all rows that are the grant's own. Keys of its days stay as long as the records that
-    /// they open, and its counters until their windows end.
+    /// Deletes a grant with all its rows. Its day keys stay as long as their records, and its
+    /// counters until their windows end.
     fn forget_grant(&mut self, entry: &mut Entry, id: GrantId) {
         let row = Row::Grant(id);
         let (before, old) = (self.row_digest(&row), self.grant_fields(&id));
@@ -122,7 +123,7 @@ impl State {
         );
     }
 
-    /// Goes on with removing keys of days whose records are gone.
+    /// Deletes the next batch of day keys whose records were pruned.
     fn forget_day_keys(&mut self, entry: &mut Entry) {
         let Some(Sweep { day, upto }) = self.sweep else {
             return;
@@ -151,9 +152,10 @@ impl State {
         entry.touch(Row::Sweep);
     }
 
-    /// Begins to remove the keys of days that no record from `since` on was committed to with.
+    /// Starts deleting the day keys that no record from `since` on needs.
     pub(crate) fn sweep_day_keys(&mut self, entry: &mut Entry, since: Micros) {
-        // A call has its key by the day in which it began, and its last record a day later at most.
+        // A call uses the key of the day on which it began, and writes its last record at most a
+        // day later.
         let day = day_of(since).saturating_sub(1);
         self.sweep = Some(Sweep { day, upto: None });
         entry.touch(Row::Sweep);

@@ -45,13 +45,14 @@ impl State {
             created: entry.t,
         });
         entry.touch(Row::Origin);
-        // From here on there is a head, so that the batch's other commands find a log.
+        // Create the audit log's head now, so that the batch's other commands find it.
         self.close_frames(entry);
         CommandResult::Recorded { first, count: 1 }
     }
 }
 
-/// The record must hold every text whole: it is what the log's identity is made from.
+/// Checks that the genesis record can hold every text untruncated, because the audit log's identity
+/// is derived from it.
 fn check(genesis: &Genesis) -> Result<(), Rejection> {
     let Genesis {
         origin,
@@ -71,7 +72,7 @@ fn check(genesis: &Genesis) -> Result<(), Rejection> {
     {
         too_large("text", text.len(), limits::GENESIS_TEXT_BYTES)?;
     }
-    // A line feed in it would make two logs with one id.
+    // With line feeds in these texts, two different audit logs could have the same ID.
     let keys = members.iter().map(|(_, key)| key);
     [origin, log_key]
         .into_iter()
@@ -79,7 +80,7 @@ fn check(genesis: &Genesis) -> Result<(), Rejection> {
         .try_for_each(|text| line(text))
 }
 
-/// Refuses what is not one line.
+/// Rejects a text that is empty or contains a control character.
 pub(crate) fn line(text: &str) -> Result<(), Rejection> {
     if text.is_empty() || text.chars().any(char::is_control) {
         Err(Rejection::Line)
@@ -88,7 +89,7 @@ pub(crate) fn line(text: &str) -> Result<(), Rejection> {
     }
 }
 
-/// Refuses more than a named limit allows.
+/// Rejects a `size` that exceeds `limit`.
 pub(crate) fn too_large(what: &'static str, size: usize, limit: usize) -> Result<(), Rejection> {
     if size > limit {
         Err(Rejection::TooLarge { what, limit })

@@ -12,7 +12,7 @@ use crate::text;
 use tollbook_audit::Record;
 use tollbook_audit::record::AdminRecord;
 
-/// A change as the log tells it.
+/// The content of an `admin` record.
 pub(crate) struct AdminChange<'a> {
     pub(crate) actor: &'a str,
     pub(crate) action: &'a str,
@@ -24,7 +24,7 @@ pub(crate) struct AdminChange<'a> {
 }
 
 impl State {
-    /// The grants that are not revoked and whose names come after this one, in that order.
+    /// The unrevoked grants whose names sort after `name`, ordered by name.
     pub fn grants_after(&self, name: &str) -> impl Iterator<Item = &Grant> {
         let later = self.grant_labels.range::<str, _>((
             core::ops::Bound::Excluded(name),
@@ -56,7 +56,7 @@ impl State {
         let old = self.grants.get(&put.grant);
         let revision = old.map_or(0, |grant| grant.revision);
         let revoked = old.is_some_and(|grant| grant.revoked_at.is_some());
-        // Revocation is final: a token that was taken back must not come alive again.
+        // Revocation is final: a revoked token must never become valid again.
         if revoked || put.expected != revision || self.breaks_parts(&put) {
             return CommandResult::Conflict { revision };
         }
@@ -93,7 +93,7 @@ impl State {
         self.grant_change(entry, &put.actor, "grant_put", grant)
     }
 
-    /// Safe to repeat: a grant that has the token stays as it is.
+    /// Safe to repeat: a grant that already has this token is unchanged.
     pub(crate) fn grant_rotate(
         &mut self,
         entry: &mut Entry,
@@ -127,7 +127,7 @@ impl State {
             token: grant.token,
             until: rotate.overlap_until,
         };
-        // What was the former token until here is over: there are never three.
+        // This invalidates any earlier former token, so at most two tokens are valid at once.
         grant.former = (entry.t < former.until).then_some(former);
         grant.token = rotate.token;
         grant.revision = revision.saturating_add(1);
@@ -264,7 +264,7 @@ impl State {
         self.write(entry, None, &record);
     }
 
-    /// An administrator's act that changes no object.
+    /// Records an administrator's action that changes no object.
     pub(crate) fn admin_event(&mut self, entry: &mut Entry, actor: &str, action: &str, name: &str) {
         let (target, revision, before, after) = ("log", 0, None, None);
         self.change(

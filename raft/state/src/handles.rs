@@ -12,7 +12,8 @@ use crate::limits;
 use crate::rows::Row;
 
 impl State {
-    /// Makes no record: the outcome of the call that it came with tells of it.
+    /// Assigns handles to a grant. Writes no record: the outcome of the call that returned them has
+    /// one.
     pub(crate) fn handles_put(
         &mut self,
         entry: &mut Entry,
@@ -29,7 +30,7 @@ impl State {
         let mut changed = false;
         for handle in handles {
             let key = (grant, handle);
-            // Counts on from the newest that is left: what was forgotten was older.
+            // Continue from the newest remaining number. All evicted handles were older.
             let newest = self.handle_order.last_key_value();
             let Some(order) = newest.map_or(Some(0), |(order, _)| order.checked_add(1)) else {
                 return CommandResult::Rejected(Rejection::Sequence);
@@ -53,7 +54,7 @@ impl State {
         CommandResult::Put { revision, changed }
     }
 
-    /// Removes those of one grant.
+    /// Removes all handles of a grant.
     pub(crate) fn forget_handles(&mut self, entry: &mut Entry, grant: GrantId) {
         let all = (grant, Handle([0; 16]))..=(grant, Handle([0xff; 16]));
         let handles = self.handles.range(all);
@@ -68,7 +69,7 @@ impl State {
         }
     }
 
-    /// Whether a server gave this to this grant, and it is not forgotten.
+    /// Whether a server issued this handle to this grant. False once the handle is evicted.
     #[must_use]
     pub fn was_handed(&self, grant: &GrantId, handle: &Handle) -> bool {
         self.handles.contains_key(&(*grant, *handle))

@@ -11,20 +11,21 @@ use crate::rows::{InputRound, OpenCall, Row};
 use crate::{RoundKey, State};
 
 impl State {
-    /// The round before, if the intent goes on with one that is not over.
+    /// The previous round of the call that this intent resumes, if that round is still stored.
     pub(crate) fn round(&self, asked: &IntentFrom) -> Option<&InputRound> {
         let asks = asked.resumes?;
         self.rounds.get(&(asked.intent.grant, asks))
     }
 
-    /// A round is gone on with once: whoever sends the answer again begins a new call.
+    /// Removes the resumed round. A round can be resumed only once: sending the same input again
+    /// starts a new call.
     pub(crate) fn round_over(&mut self, entry: &mut Entry, asked: &IntentFrom) {
         if let Some(asks) = asked.resumes {
             self.forget_round(entry, (asked.intent.grant, asks));
         }
     }
 
-    /// Keeps what the call holds for its next round. A call that holds nothing needs none.
+    /// Stores the call's reservations for its next round. A call without reservations needs no row.
     pub(crate) fn keep_round(&mut self, entry: &mut Entry, open: OpenCall, asks: Handle) {
         if open.held.is_empty() {
             return;
@@ -53,7 +54,7 @@ impl State {
         self.rounds.insert(key, round);
     }
 
-    /// Removes rounds that nobody went on with in time.
+    /// Removes rounds that were not resumed in time.
     pub(crate) fn forget_rounds(&mut self, entry: &mut Entry) {
         let over = entry.t.0.saturating_sub(limits::ROUND_KEEP_US);
         let old = self.round_order.iter().take(limits::FORGET_ROWS);
@@ -64,7 +65,7 @@ impl State {
         }
     }
 
-    /// Removes those of one grant.
+    /// Removes all rounds of a grant.
     pub(crate) fn forget_rounds_of(&mut self, entry: &mut Entry, grant: GrantId) {
         let all = (grant, Handle([0; 16]))..=(grant, Handle([0xff; 16]));
         let keys: Vec<RoundKey> = self.rounds.range(all).map(|(key, _)| *key).collect();

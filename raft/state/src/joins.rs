@@ -76,7 +76,7 @@ impl State {
         let Some(token) = self.join_tokens.get(&join.id) else {
             return CommandResult::JoinRefused(JoinRefusal::Unknown);
         };
-        // Who does not hold the token learns nothing else of it.
+        // Check the hash first, so that a caller without the token learns nothing about its state.
         if token.hash != join.hash {
             return CommandResult::JoinRefused(JoinRefusal::WrongHash);
         }
@@ -84,7 +84,7 @@ impl State {
             let node = joined.node;
             let same = (&joined.verifier_key, &joined.certificate)
                 == (&join.verifier_key, &join.certificate);
-            // The same node again: its answer was lost.
+            // The same node is retrying, because it did not get the response.
             return if same && !self.is_removed(node) {
                 CommandResult::Joined { node }
             } else {
@@ -119,7 +119,7 @@ impl State {
         });
         let after = self.row_digest(&row);
         entry.touch(row);
-        // The token's second revision: it is used.
+        // Using the token creates its second revision.
         let (id, revision) = (&text::join_token(&join.id), 2);
         let change = AdminChange {
             actor: id,
@@ -133,7 +133,7 @@ impl State {
         self.described_change(entry, &(old, self.join_token_fields(&join.id)), &change);
     }
 
-    /// Somebody else holds a token that was used: worth a record, but not any number of them.
+    /// Records that another node presented a used token, at most `limits::JOIN_REFUSALS` times.
     fn join_refused(&mut self, entry: &mut Entry, join: &Join) {
         let old = self.join_token_fields(&join.id);
         let Some(token) = self.join_tokens.get_mut(&join.id) else {
@@ -157,8 +157,8 @@ impl State {
         self.described_change(entry, &(old, self.join_token_fields(&join.id)), &change);
     }
 
-    /// Names and keys of members are theirs, and those of a node that joined and is no member yet
-    /// until its token expires: it may never come, and its name must not be lost for good.
+    /// Checks whether the name or key is in use. A node that has joined but is not a member yet
+    /// reserves them only until its token expires, because it may never become one.
     fn taken(&self, entry: &Entry, join: &Join) -> Option<JoinRefusal> {
         let members = self.cluster.members.nodes.iter();
         let members = members.map(|member| (member.node, &member.name, &member.key));

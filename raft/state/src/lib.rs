@@ -92,58 +92,58 @@ use command::{CallId, CaptureSetting, DayKey, GrantId, Handle, JoinTokenId, Lega
 use rows::{AppliedSequences, CensusProgress, ClusterRow, InputRound, StateMeta, Sweep};
 use vault::CredentialTables;
 
-/// A round by its grant and what the client names to go on.
+/// Identifies an input round by its grant and the handle with which the client resumes it.
 type RoundKey = (GrantId, Handle);
 
-/// All that the replicas agree on. Equal states have equal digests and the other way round.
+/// The replicated state. Two states are equal exactly if their digests are.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     meta: StateMeta,
     cluster: ClusterRow,
     origin: Option<BookOrigin>,
-    /// None until the entry of the genesis is done.
+    /// `None` until the genesis command is applied.
     head: Option<Head>,
     servers: BTreeMap<ServerId, Server>,
-    /// Made from `servers`.
+    /// An index of `servers`.
     server_names: BTreeMap<String, ServerId>,
     policies: BTreeMap<String, Policy>,
     grants: BTreeMap<GrantId, Grant>,
-    /// Made from `grants`: those that are not revoked.
+    /// An index of the grants that are not revoked.
     grant_labels: BTreeMap<String, GrantId>,
-    /// Made from `grants`: when each ends, where that is known.
+    /// An index of `grants` by the time of their revocation or expiry, if they have one.
     ended: BTreeSet<(Micros, GrantId)>,
-    /// The newest `gs` of each grant that has a record.
+    /// The latest record sequence number of each grant that has a record.
     gs: BTreeMap<GrantId, u64>,
     counters: BTreeMap<CounterKey, u64>,
     open: BTreeMap<CallId, OpenCall>,
-    /// Made from `open`; no zeros.
+    /// The number of calls in `open` for each grant. No value is zero.
     open_of: BTreeMap<GrantId, usize>,
     settled: BTreeMap<CallId, SettledCall>,
-    /// Made from `settled`, by order.
+    /// An index of `settled`, oldest first.
     settled_order: BTreeMap<u64, CallId>,
     seen: BTreeMap<(u32, u64), AppliedSequences>,
     starts: BTreeMap<u32, NodeBoot>,
     join_tokens: BTreeMap<JoinTokenId, JoinToken>,
-    /// In the order in which they came.
+    /// Each handle with its insertion order.
     handles: BTreeMap<(GrantId, Handle), u64>,
-    /// Made from `handles`.
+    /// An index of `handles`, oldest first.
     handle_order: BTreeMap<u64, (GrantId, Handle)>,
-    /// The keys that have yet to be sealed, by grant and day; none where a key was erased.
+    /// The day keys that are not encrypted yet, by grant and day; `None` for an erased key.
     day_keys: BTreeMap<(GrantId, u32), Option<DayKey>>,
     sealed_keys: day_keys::SealedKeyTables,
-    /// Hash of the tools that each server named last.
+    /// The hash of each server's most recent tool list.
     manifests: BTreeMap<ServerId, [u8; 32]>,
-    /// `gs` of each grant at the last census that told of it.
+    /// Each grant's `gs` at the last census that included the grant.
     counted: BTreeMap<GrantId, u64>,
     census: Option<CensusProgress>,
-    /// How far an unfinished baseline is.
+    /// The progress of an unfinished baseline.
     baseline: Option<baseline::BaselineCursor>,
     pruned: Option<Pruned>,
-    /// Keys of days that are being removed.
+    /// The progress of deleting the day keys of pruned records.
     sweep: Option<Sweep>,
-    /// By what the server asked back.
+    /// Calls whose server has asked for more input.
     rounds: BTreeMap<RoundKey, InputRound>,
-    /// Made from `rounds`, by when the server asked.
+    /// An index of `rounds` by the time at which the server asked.
     round_order: BTreeSet<(Micros, RoundKey)>,
     credentials: CredentialTables,
     vault: Option<VaultRow>,
@@ -161,7 +161,7 @@ pub struct State {
     senders: senders::SenderTables,
     annotations: annotations::Annotations,
     directory: users::directory::UserTables,
-    /// Digest of all that was written, from [`command::DIGESTS`] on.
+    /// A running digest of all writes, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }
 
@@ -200,13 +200,13 @@ impl State {
         }
     }
 
-    /// The newest entry that was applied; replay goes on behind it.
+    /// The last applied Raft entry. After a restart, applying resumes with the next one.
     #[must_use]
     pub fn applied(&self) -> Option<AppliedEntry> {
         self.meta.applied
     }
 
-    /// The log's time: that of the newest entry.
+    /// The replicated time, which is the time of the last applied entry.
     #[must_use]
     pub fn now(&self) -> Micros {
         self.meta.now
@@ -218,45 +218,47 @@ impl State {
         &self.cluster.members
     }
 
-    /// The highest node id that was ever given, which is the number of nodes ever admitted.
+    /// The highest node ID ever assigned, which is the number of nodes ever admitted.
     #[must_use]
     pub const fn highest_node(&self) -> u32 {
         self.cluster.highest
     }
 
-    /// Whether this id was a member's and is none's. An id is never given twice, so whoever has it
-    /// is a stranger.
+    /// Whether this node ID belongs to a former member. IDs are never reused, so a peer that
+    /// presents it must not be trusted.
     #[must_use]
     pub fn is_removed(&self, node: u32) -> bool {
         let is_member = self.cluster.members.nodes.iter().any(|m| m.node == node);
         !is_member && (node < self.cluster.removed_below || self.cluster.removed.contains(&node))
     }
 
-    /// The newest start of a node and its boot; none where it never started, or was removed.
+    /// The start count and boot ID of a node's latest start; `None` if it has never started, or was
+    /// removed.
     #[must_use]
     pub fn starts(&self, node: u32) -> Option<(u64, u64)> {
         self.started(node).map(|start| (start.start, start.boot))
     }
 
-    /// The same with all that the node said of itself.
+    /// The node's latest start record.
     #[must_use]
     pub fn started(&self, node: u32) -> Option<&NodeBoot> {
         self.starts.get(&node)
     }
 
-    /// Commands up to this version are applied. A program that knows less must not go on.
+    /// The cluster version. Only commands up to this version are applied, and a binary that does
+    /// not support it must stop.
     #[must_use]
     pub fn version(&self) -> u16 {
         self.cluster.version
     }
 
-    /// C2SP verifier key that the log is signed by; none before genesis.
+    /// The C2SP verifier key of the audit log's signing key; `None` before genesis.
     #[must_use]
     pub fn log_key(&self) -> Option<&str> {
         self.cluster.log_key.as_deref()
     }
 
-    /// Join tokens, ordered by id; used and expired ones for a while too.
+    /// All join tokens, ordered by ID. Used and expired tokens are retained for a while.
     pub fn join_tokens(&self) -> impl Iterator<Item = &JoinToken> {
         self.join_tokens.values()
     }
@@ -267,7 +269,7 @@ impl State {
         self.meta.epoch
     }
 
-    /// What the log says of itself; none before genesis.
+    /// The audit log's identity, from its first record; `None` before genesis.
     #[must_use]
     pub fn genesis(&self) -> Option<&BookOrigin> {
         self.origin.as_ref()
@@ -279,13 +281,13 @@ impl State {
         self.head.as_ref()
     }
 
-    /// Which records of the log nodes may have deleted.
+    /// How far nodes may have pruned the audit log.
     #[must_use]
     pub fn pruned(&self) -> Option<&Pruned> {
         self.pruned.as_ref()
     }
 
-    /// A grant by its public handle, revoked and expired ones included.
+    /// A grant by its ID, including revoked and expired grants.
     #[must_use]
     pub fn grant(&self, id: &GrantId) -> Option<&Grant> {
         self.grants.get(id)
@@ -332,7 +334,7 @@ impl State {
         self.servers.values()
     }
 
-    /// A policy in its revision in force.
+    /// The active revision of a policy.
     #[must_use]
     pub fn policy(&self, name: &str) -> Option<&Policy> {
         self.policies.get(name)
@@ -343,7 +345,7 @@ impl State {
         self.policies.values()
     }
 
-    /// A credential by the person it belongs to and its name.
+    /// A credential by its owner and name. A shared credential has no owner.
     #[must_use]
     pub fn credential(&self, owner: Option<&str>, name: &str) -> Option<&Credential> {
         let exact = self.credentials.find(owner, name);
@@ -365,7 +367,7 @@ impl State {
         self.credentials.iter()
     }
 
-    /// The keys that seal them; none before the first.
+    /// The keys that encrypt credentials; `None` before the first key is added.
     #[must_use]
     pub fn vault(&self) -> Option<&VaultRow> {
         self.vault.as_ref()
@@ -377,7 +379,7 @@ impl State {
         self.open.get(call)
     }
 
-    /// All of them, ordered by id.
+    /// All open calls, ordered by ID.
     pub fn open_calls(&self) -> impl Iterator<Item = &OpenCall> {
         self.open.values()
     }
@@ -394,18 +396,18 @@ impl State {
         self.open_of.get(grant).copied().unwrap_or_default()
     }
 
-    /// Counters of current and recent windows and what is used of each, oldest window first.
+    /// The counters of current and recent windows with their used amounts, oldest window first.
     pub fn counters(&self) -> impl Iterator<Item = (&CounterKey, u64)> {
         self.counters.iter().map(|(key, used)| (key, *used))
     }
 
-    /// What is used of one counter.
+    /// The used amount of one counter.
     #[must_use]
     pub fn used(&self, key: &CounterKey) -> u64 {
         self.counters.get(key).copied().unwrap_or_default()
     }
 
-    /// The grant's gapless counter: `gs` of its newest record, 0 before the first.
+    /// The gapless sequence number of the grant's latest audit record; 0 before the first.
     #[must_use]
     pub fn gs(&self, grant: &GrantId) -> u64 {
         self.gs.get(grant).copied().unwrap_or_default()

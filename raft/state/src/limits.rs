@@ -4,13 +4,14 @@
 /// Commands that share one entry.
 pub const BATCH_COMMANDS: usize = 256;
 
-/// Largest amount and largest `max`: beyond it readers of JSON disagree.
+/// The largest amount and the largest `max`. JSON parsers disagree on larger integers.
 pub const AMOUNT_MAX: u64 = (1 << 53) - 1;
 
-/// A stamp that lies further behind the log's time than this is worth a `clock` record.
+/// A leader's timestamp that is further than this behind the replicated time causes a `clock`
+/// record.
 pub const CLOCK_CLAMP_US: u64 = 1_000_000;
 
-/// Latest time that the log can count to (year 2255): what a record can hold.
+/// The latest time that a record can hold (year 2255). The replicated time stops there.
 pub const TIME_US_MAX: u64 = AMOUNT_MAX;
 
 /// Boots of one node whose sequence numbers are remembered.
@@ -25,41 +26,40 @@ pub const OPEN: usize = 32_768;
 /// Calls that ended `unknown` or `detached` and may still get a late outcome; the oldest is
 /// forgotten first.
 pub const SETTLED: usize = 32_768;
-/// Intents that one `Settle` closes; it says whether more wait.
+/// Open calls that one `Settle` closes. Its result says whether more remain.
 pub const SETTLE_CALLS: usize = 1024;
 
-/// Grants, revoked and expired ones included until they are forgotten. Where there is no room for
-/// one more, the first that ended goes before its time.
+/// Grants, including revoked and expired ones until they are deleted. At the limit, the grant that
+/// ended first is deleted early to make room.
 pub const GRANTS: usize = 262_144;
-/// How long a grant that ended is still shown, and refused as what it is.
+/// How long a revoked or expired grant is retained. Until then it is still shown, and its token is
+/// rejected with the specific reason.
 pub const GRANT_KEEP_US: u64 = 30 * 86_400_000_000;
-/// Grants that one entry forgets.
+/// Grants that one entry garbage-collects.
 pub const FORGET_GRANTS: usize = 64;
-/// Policies.
 pub const POLICIES: usize = 4096;
-/// Servers.
 pub const SERVERS: usize = 4096;
 /// Counters of all windows together, past ones until they are removed.
 pub const COUNTERS: usize = 1_048_576;
-/// What servers gave grants to hand back; the oldest is forgotten first.
+/// Handles that servers have issued to grants. The oldest is evicted first.
 pub const HANDLES: usize = 65_536;
-/// Of those, what one command remembers.
+/// Handles that one command stores.
 pub const HANDLES_PUT: usize = 64;
-/// Sealed day keys that one command stores.
+/// Encrypted day keys that one command stores.
 pub const DAY_KEYS_PUT: usize = 1024;
-/// Day keys that have yet to be sealed. Sealed ones have no limit.
+/// Day keys that are not encrypted yet. Encrypted ones have no limit.
 pub const DAY_KEYS: usize = 1_048_576;
-/// Values of arguments that one record shows: as many as it can name.
+/// Plaintext argument values of one call: as many as its record can hold.
 pub const CLEAR: usize = tollbook_audit::limits::CLEAR_MAX;
-/// Bytes of such a value.
+/// Bytes of one plaintext argument value.
 pub const CLEAR_BYTES: usize = tollbook_audit::limits::CLEAR_BYTES_MAX;
 /// The highest size limit for captured payloads, in bytes of plaintext.
 pub const PAYLOAD_BYTES: usize = 16 << 20;
-/// Bytes of what was asked of the log.
+/// Bytes of each text in an `access` record, such as the query.
 pub const QUERY_BYTES: usize = 1024;
-/// Grants that one `Census` tells of.
+/// Grants that one `Census` covers.
 pub const CENSUS_GRANTS: usize = 4096;
-/// Counters that one command takes over.
+/// Counters that one command imports.
 pub const COUNTERS_PUT: usize = 256;
 /// Former revisions of a policy that are remembered by digest.
 pub const POLICY_HISTORY: usize = 64;
@@ -68,34 +68,34 @@ pub const POLICY_HISTORY: usize = 64;
 pub const COUNTER_KEEP_US: u64 = 3_600_000_000;
 /// Counters of past windows that one entry removes, in clusters before `LASTING`.
 pub const PRUNE_COUNTERS: usize = 512;
-/// Counters of past windows that one entry removes: more than one can make.
+/// Counters of past windows that one entry removes. This is more than an entry can create.
 pub const FORGET_COUNTERS: usize = 4096;
-/// Rows of any other kind that one entry looks at to remove what is over.
+/// Rows of any other kind that one entry examines for garbage collection.
 pub const FORGET_ROWS: usize = 1024;
 
-/// Calls that a server asked back about and that may go on; the oldest is forgotten first.
+/// Calls that await more input from their client. The oldest is evicted first.
 pub const ROUNDS: usize = 32_768;
-/// How long such a call may go on: a person may have to answer.
+/// How long a call that awaits input can be resumed. The input may have to come from a user.
 pub const ROUND_KEEP_US: u64 = 7 * 86_400_000_000;
 
 /// Credentials of servers.
 pub const CREDENTIALS: usize = 10_000;
-/// Bytes of their sealed values together.
+/// Total bytes of the encrypted values of credentials.
 pub const CREDENTIALS_BYTES: usize = 32 << 20;
-/// Bytes of one sealed value.
+/// Bytes of one encrypted value.
 pub const SEALED_BYTES: usize = 16_494;
 /// Bytes of one set of OAuth tokens, from `OAUTH_OPTIONS` on. A token may list a user's groups.
 pub const TOKENS_BYTES: usize = 128 << 10;
-/// The same, sealed.
+/// Bytes of one set of OAuth tokens after encryption.
 pub const SEALED_TOKENS_BYTES: usize = TOKENS_BYTES + 110;
-/// Bytes of a data key as somebody wrapped it.
+/// Bytes of a wrapped data key.
 pub const WRAPPED_KEY_BYTES: usize = 4096;
-/// Values that one command seals anew.
+/// Values that one command re-encrypts.
 pub const RESEALED: usize = 64;
-/// Grants of a person that one entry ends. Where there are more, the next entry goes on.
+/// Grants of one user that one entry revokes. Any further ones need another entry.
 pub const OWNER_GRANTS: usize = 4096;
 
-/// Networks that a server's address may be held to.
+/// Networks that a server's address, or a grant's clients, can be restricted to.
 pub const NETWORKS: usize = 16;
 
 /// Elements of one intent.
@@ -114,17 +114,18 @@ pub const ARGUMENT_KEY_BYTES: usize = 64;
 pub const REFUSED_ROWS: usize = 4096;
 /// Nodes whose newest start is remembered: all members, and some that are none yet.
 pub const STARTS: usize = 1024;
-/// Node ids that were members and are remembered one by one; below them all count as such.
+/// Removed node IDs that are stored individually. Any lower ID that is not a member's counts as
+/// removed.
 pub const REMOVED: usize = 1024;
 
-/// Join tokens, used and expired ones included; the first to expire makes room when it has.
+/// Join tokens, including used and expired ones. At the limit, the oldest expired token is evicted.
 pub const JOIN_TOKENS: usize = 64;
 /// How far ahead a join token may expire.
 pub const JOIN_TOKEN_US: u64 = 86_400_000_000;
-/// How long a join token is remembered when its time is over, so that a node whose answer was lost
-/// is told again, and one that comes late is told so.
+/// How long an expired join token is retained, so that a node that lost the response can retry, and
+/// a late node learns that its token has expired.
 pub const JOIN_TOKEN_KEEP_US: u64 = 86_400_000_000;
-/// Refused uses of one used token that are recorded.
+/// Rejected reuses of one join token that are recorded.
 pub const JOIN_REFUSALS: u32 = 8;
 
 /// How long a grant's former token may stay valid.
@@ -151,55 +152,57 @@ pub const CA_BYTES: usize = 16 << 10;
 pub const HEADERS: usize = 32;
 /// Bytes of a header's name or reference.
 pub const HEADER_BYTES: usize = 1024;
-/// Words of a server's command, and its variables and folders, each.
+/// The number of a stdio server's command words, of its variables, and of its writable directories.
 pub const PROGRAM_WORDS: usize = 64;
-/// Bytes of one of them.
+/// Bytes of one such word, variable name, value or directory.
 pub const PROGRAM_WORD_BYTES: usize = 1024;
-/// Members that the genesis names: as many as its record can.
+/// Members in the genesis command: as many as its record can hold.
 pub const GENESIS_MEMBERS: usize = tollbook_audit::limits::MEMBERS_MAX;
-/// Bytes of the origin line.
+/// Bytes of the log ID.
 pub const ORIGIN_BYTES: usize = tollbook_audit::limits::ORIGIN_BYTES_MAX;
 /// Bytes of any other text of the genesis, and of any verifier key. Records must hold them whole.
 pub const GENESIS_TEXT_BYTES: usize = 340;
 
-/// People who have signed in. Those who were removed count, but are never refused a row.
+/// SSO users. Removed users count too, but a removal is stored even at the limit.
 pub const PEOPLE: usize = 100_000;
-/// Credentials that hold tokens of the provider and of servers. They count apart from all others.
+/// Credentials that hold OAuth tokens of the identity provider or of servers. They are counted
+/// separately from other credentials.
 pub const TOKEN_ROWS: usize = 100_000;
-/// Bytes of their sealed values together.
+/// Total bytes of the encrypted values of OAuth tokens.
 pub const TOKEN_ROWS_BYTES: usize = 256 << 20;
-/// Bytes of one person's groups, with one more for each.
+/// Bytes of one user's group names, plus one byte for each group.
 pub const GROUPS_BYTES: usize = 32 << 10;
-/// The same of all people together.
+/// Bytes of the group names of all users together.
 pub const ALL_GROUPS_BYTES: usize = 256 << 20;
-/// Sign-ins, and codes that may become one.
+/// Sign-ins and unredeemed authorization codes together.
 pub const SIGN_INS: usize = 131_072;
-/// Sign-ins of one grant; the one that was unused for longest makes room.
+/// Sign-ins of one grant. The least recently refreshed one is evicted.
 pub const SIGN_INS_PER_GRANT: usize = 16;
 /// Pairs of tokens that a sign-in remembers, for processes that share it.
 pub const TOKEN_PAIRS: usize = 8;
-/// Sign-ins and codes whose time is over that one entry removes.
+/// Expired sign-ins and authorization codes that one entry removes.
 pub const FORGET_SIGN_INS: usize = 64;
-/// Bytes of the rules of signing in, and of a connector's settings.
+/// Bytes of the SSO rules, and of a connector's settings.
 pub const OAUTH_TEXT_BYTES: usize = 1 << 20;
-/// How long one node alone may renew a connection's tokens.
+/// How long one node has the exclusive right to renew a connection's tokens.
 pub const LEASE_US: u64 = 10_000_000;
-/// The pause after a renewal has failed. It doubles with each failure, up to the next.
+/// The backoff after a failed renewal. It doubles with each failure.
 pub const RENEWAL_PAUSE_US: u64 = 1_000_000;
-/// The longest such pause.
+/// The longest backoff after a failed renewal.
 pub const RENEWAL_PAUSE_US_MAX: u64 = 60_000_000;
 
-/// Tools in one server's inventory. Further ones are held.
+/// Tools in one server's inventory. Further tools are quarantined.
 pub const TOOLS: usize = 1024;
 /// Bytes of one tool's definition.
 pub const TOOL_BYTES: usize = 1 << 20;
 /// Bytes of one server's definitions together.
 pub const TOOLS_BYTES: usize = 16 << 20;
-/// The same two below cluster version 13. There, of a changed tool only the longer text counts.
+/// `TOOL_BYTES` and `TOOLS_BYTES` below cluster version 13, where only the longer text of a changed
+/// tool counts.
 pub const FORMER_TOOL_BYTES: (usize, usize) = (64 << 10, 4 << 20);
-/// A tool's further accepted definitions, and those that wait for review: so many of each.
+/// A tool's further accepted definitions. The same limit applies to those pending review.
 pub const TOOL_VARIANTS: usize = 16;
-/// Of the accepted ones, those that no caller is known to get.
+/// A tool's further accepted definitions that no caller is known to receive.
 pub const UNUSED_TOOL_VARIANTS: usize = 4;
 /// Callers that are remembered for one definition.
 pub const VARIANT_CALLERS: usize = 4096;
@@ -209,30 +212,31 @@ pub const TOOL_REVIEW_US: u64 = 7 * 24 * 3_600_000_000;
 pub const TOOL_NAME_BYTES: usize = 1024;
 /// Bytes of one definition's findings together.
 pub const FINDINGS_BYTES: usize = 4096;
-/// How long the pages of a first list may take. A list without end must not stay the first.
+/// How long the pages of a server's first tool list may take. An endless list must not stay trusted
+/// on first use.
 pub const FIRST_LIST_US: u64 = 60_000_000;
 /// Bytes of one call's labels together.
 pub const LABELS_BYTES: usize = 256;
-/// Labels under which one owner has seen something.
+/// Label counters of one user.
 pub const OWNER_LABELS: usize = 256;
-/// People with roles.
+/// Users with roles.
 pub const STAFF: usize = 1024;
 /// Servers that one approver can be limited to.
 pub const ROLE_SERVERS: usize = 256;
 /// Hashes that can be set in advance for one tool.
 pub const TOOL_HASHES: usize = 64;
-/// Requests for approval, decided ones included until their time is over.
+/// Approval requests, including decided ones until they expire.
 pub const REQUESTS: usize = 32_768;
-/// Bytes of their sealed arguments together.
+/// Total bytes of the encrypted arguments in approval requests.
 pub const REQUESTS_BYTES: usize = 64 << 20;
-/// Requests of one grant that wait.
+/// Pending approval requests of one grant.
 pub const WAITING_PER_GRANT: usize = 32;
-/// Bytes of the reason for a refusal or a review.
+/// Bytes of a reason, such as for a rejection or a label counter reset.
 pub const REASON_BYTES: usize = 200;
-/// Bytes of the policies that are kept for tasks; the oldest makes room.
+/// Total bytes of the policy texts that are retained for tasks. The oldest is evicted first.
 pub const TASK_POLICIES_BYTES: usize = 64 << 20;
 
-/// Changes that a second person was asked about. Decided ones make room.
+/// Requests for two-person approval. At the limit, the oldest decided request is evicted.
 pub const CHANGES: usize = 64;
 /// Commands of one change set. Calls wait while it is applied.
 pub const SET_COMMANDS: usize = 16_384;
@@ -242,13 +246,13 @@ pub const SET_BYTES: usize = 24 << 20;
 pub const TITLE_BYTES: usize = 256;
 /// How long the approval of an action can be used.
 pub const ACTION_US: u64 = 86_400_000_000;
-/// How long a change waits, and how long a ticket is remembered after its end.
+/// How long a change stays pending, and how long an expired ticket is retained.
 pub const WEEK_US: u64 = 7 * 86_400_000_000;
-/// Former revisions of one policy whose text is kept.
+/// Former revisions of one policy whose text is retained.
 pub const FORMER_TEXTS: u64 = 20;
-/// Bytes of all of them together; the oldest make room.
+/// Total bytes of the former texts of all policies. The oldest are evicted first.
 pub const FORMER_TEXTS_BYTES: usize = 64 << 20;
-/// Tickets. Ended ones make room.
+/// At this limit, an expired ticket is evicted to make room.
 pub const TICKETS: usize = 262_144;
 
 /// Bytes of records after which a baseline continues in another Raft entry.
@@ -256,9 +260,8 @@ pub const BASELINE_BYTES: usize = 256 << 10;
 
 /// Destinations for audit events, notifications and checkpoints.
 pub const DESTINATIONS: usize = 32;
-/// The settings of one destination.
+/// Bytes of one destination's encoded settings.
 pub const DESTINATION_BYTES: usize = 2 * CA_BYTES;
-/// Legal holds.
 pub const LEGAL_HOLDS: usize = 256;
 /// The user names of one legal hold.
 pub const HOLD_USERS: usize = 64;

@@ -24,46 +24,40 @@ use tollbook_audit::{Head, hex};
 
 pub use self::kinds::RowKind;
 
-/// Why stored rows are not a state. The node must not serve.
+/// Why stored rows cannot be loaded. The node must not serve.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum LoadError {
-    /// The audit head does not decode.
     #[error("the stored audit log head cannot be decoded")]
     Head(#[source] HeadError),
-    /// They came as one piece, which does not decode.
+    /// The serialized state, as in a backup, cannot be decoded.
     #[error("the data is not a valid cluster state")]
     Image(#[source] CodecError),
-    /// A row stands under a key that is not its own.
+    /// A row is stored under a key that does not match its value.
     #[error("the row under key {key:02x?} belongs under another key")]
     Key {
-        /// The key.
         key: Vec<u8>,
     },
-    /// There are rows, but not the one that every entry writes.
+    /// There are rows, but no meta row, which every entry writes.
     #[error("the stored rows have no meta row")]
     Meta,
-    /// A key that no row has.
+    /// The key belongs to no known kind of row.
     #[error(
         "this version of Tollbook does not know the row with the key {key:02x?}; use a newer \
          version"
     )]
     UnknownRow {
-        /// The key.
         key: Vec<u8>,
     },
-    /// A row does not decode.
     #[error("the row under key {key:02x?} cannot be decoded")]
     Value {
-        /// The key.
         key: Vec<u8>,
-        /// Why.
         source: CodecError,
     },
 }
 
 impl State {
-    /// Restores exactly the state that wrote these rows, in whatever order they come. No rows at
-    /// all are the state before the first entry. Rows that stay on disk are skipped.
+    /// Restores exactly the state that wrote these rows, in any order. Without rows, this is the
+    /// state before the first entry. Rows that stay on disk are skipped.
     pub fn load(rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<Self, LoadError> {
         let mut state = Self::new();
         let mut any = false;
@@ -100,7 +94,8 @@ impl State {
         hash.finalize().into()
     }
 
-    /// Takes an entry's writes into the digest of all of them, if there is one, and adds its row.
+    /// Adds an entry's writes to the running digest, if that is enabled, and appends the digest's
+    /// row.
     pub(crate) fn digest_writes(&mut self, writes: &mut Vec<Write>) {
         let Some(before) = self.written else {
             return;
@@ -108,7 +103,8 @@ impl State {
         let mut hash = Sha256::new_with_prefix(before);
         for (key, value) in &*writes {
             add(&mut hash, key);
-            // A value is never empty: its version stands before it.
+            // An empty value can stand for a deletion, because every stored value has a version
+            // byte.
             add(&mut hash, value.as_deref().unwrap_or_default());
         }
         self.written = Some(hash.finalize().into());
@@ -126,7 +122,7 @@ impl State {
         })
     }
 
-    /// All rows in memory as one piece. In a backup, the rows from disk follow.
+    /// Serializes all rows that are in memory. In a backup, the rows from disk follow.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(&self.stored().collect::<Vec<_>>())
@@ -148,9 +144,9 @@ impl State {
         Ok(state)
     }
 
-    /// SHA-256 of each grant, policy and server as it is stored: its kind (`grant`, `policy`,
-    /// `server`), its id as records spell it, and what the newest `admin` record about it says in
-    /// `after`.
+    /// For each grant, policy and server: its kind (`grant`, `policy`, `server`), its ID as written
+    /// in records, and the SHA-256 of its row. That digest equals `after` in the object's latest
+    /// `admin` record.
     pub fn object_digests(&self) -> impl Iterator<Item = (&'static str, String, [u8; 32])> {
         let grants = self.grants.keys().copied();
         let grants = grants.map(|id| ("grant", text::grant(&id), Row::Grant(id)));
@@ -162,15 +158,16 @@ impl State {
         rows.filter_map(|(kind, id, row)| Some((kind, id, self.row_digest(&row)?)))
     }
 
-    /// One digest over all objects: what the newest `prune` record says, had none changed since.
+    /// One digest over all objects. It equals the one in the latest `prune` record if no object has
+    /// changed since.
     #[must_use]
     pub fn objects_digest(&self) -> [u8; 32] {
         let objects = self.object_digests();
         let objects: Vec<_> = objects
             .map(|(kind, id, digest)| (kind, id, hex(&digest)))
             .collect();
-        // So that the state of a pruned log cannot pass the weaker check of older backups, when
-        // the record of the cluster's version is gone.
+        // The marker keeps the state of a pruned audit log from passing the weaker check for older
+        // backups, once the record of the cluster version is pruned.
         let mark = (self.version() >= SIGNED_BACKUPS).then_some(["signed backups", "", ""]);
         let objects = objects.iter().map(|(kind, id, digest)| [*kind, id, digest]);
         digest_of_objects(mark.into_iter().chain(objects))
@@ -264,7 +261,7 @@ impl State {
         self.value(row).map(|value| Sha256::digest(value).into())
     }
 
-    /// None while it is as it was before the first entry, when nothing has written its row.
+    /// `None` while the cluster row has its default value, because it has not been written then.
     fn stored_cluster(&self) -> Option<&ClusterRow> {
         Some(&self.cluster).filter(|cluster| **cluster != ClusterRow::default())
     }
@@ -330,7 +327,7 @@ impl State {
             .chain(written)
     }
 
-    /// Takes one row in and says which one it is.
+    /// Loads one row and returns its identity.
     fn load_row(&mut self, key: &[u8], value: &[u8]) -> Result<Row, LoadError> {
         let row = Stored { key, value };
         let kind = key.first().copied();
@@ -400,7 +397,7 @@ impl State {
         })
     }
 
-    /// As `load_row`, for the rest.
+    /// Continues `load_row` for the remaining kinds of rows.
     fn load_other_row(&mut self, row: &Stored<'_>) -> Result<Row, LoadError> {
         Ok(match row.key.first().copied() {
             Some(rows::CLUSTER) => {
@@ -555,8 +552,8 @@ impl State {
     }
 }
 
-/// Digest over objects, each by its kind, its id and the hex digest that its records name, ordered
-/// by these.
+/// A digest over objects, each given as its kind, its ID and the hex digest from its records. They
+/// must be sorted by these.
 pub fn digest_of_objects<'a>(objects: impl Iterator<Item = [&'a str; 3]>) -> [u8; 32] {
     let mut hash = Sha256::new();
     for part in objects.flatten() {
@@ -565,7 +562,7 @@ pub fn digest_of_objects<'a>(objects: impl Iterator<Item = [&'a str; 3]>) -> [u8
     hash.finalize().into()
 }
 
-/// With its length, so that no two lists of parts are the same bytes.
+/// Hashes `part` with a length prefix, so that different lists of parts never give the same bytes.
 fn add(hash: &mut Sha256, part: &[u8]) {
     let length = u64::try_from(part.len()).expect("a length fits 64 bits");
     hash.update(length.to_be_bytes());

@@ -15,7 +15,7 @@ use tollbook_audit::record::{ConfigRecord, KeyRecord, Member, NodeRecord};
 
 impl State {
     pub(crate) fn membership(&mut self, entry: &mut Entry, members: &Membership) {
-        // A joint configuration and the uniform one behind it may name the same nodes.
+        // A joint configuration and the uniform one that follows it may have the same nodes.
         if self.cluster.members == *members {
             return;
         }
@@ -45,13 +45,13 @@ impl State {
         self.write(entry, None, &record);
     }
 
-    /// Ids are given once: whoever was a member and is none stays outside.
+    /// Remembers the IDs of removed members. IDs are never reused, so these nodes cannot return.
     fn remember_removed(&mut self, entry: &mut Entry, members: &Membership) {
         let cluster = &mut self.cluster;
         let gone = cluster.members.nodes.iter().map(|member| member.node);
         for node in gone.filter(|node| !members.nodes.iter().any(|member| member.node == *node)) {
             cluster.removed.insert(node);
-            // Nobody listens to it any more, so nobody asks how often it started.
+            // Peers ignore a removed node, so its start count is no longer needed.
             if self.starts.remove(&node).is_some() {
                 entry.touch(Row::Start(node));
             }
@@ -66,15 +66,15 @@ impl State {
         }
     }
 
-    /// What was recorded until here stays in the old epoch's frames. The record that says why a
-    /// new one begins is its first.
+    /// Starts a new epoch. Earlier records stay in the old epoch's frames, so the record that
+    /// explains the new epoch is its first.
     fn begin_epoch(&mut self, entry: &mut Entry) -> u32 {
         self.close_frames(entry);
         self.meta.epoch = self.meta.epoch.saturating_add(1);
         self.meta.epoch
     }
 
-    /// A blank entry is a new leader's first.
+    /// Records a change of leader. Called for a blank entry, which is a new leader's first.
     pub(crate) fn lead(&mut self, entry: &mut Entry) {
         let lead = Some(Lead {
             term: entry.meta.term,

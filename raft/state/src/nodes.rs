@@ -17,7 +17,7 @@ use tollbook_audit::Record;
 use tollbook_audit::record::NodeRecord;
 
 impl BatchProposer {
-    /// What it says of its start.
+    /// Builds the start record of the proposing node.
     pub(crate) fn start(self, software: String, start: u64, speaks: u16) -> NodeBoot {
         NodeBoot {
             node: self.node,
@@ -88,7 +88,8 @@ impl State {
         Ok(())
     }
 
-    /// Once a boot: a node that tries again and again must not fill the log.
+    /// Rejects a start, and records that once per boot, so that a retrying node cannot fill the
+    /// audit log.
     fn start_refused(&mut self, entry: &mut Entry, new: &NodeBoot) -> CommandResult {
         let known = self.starts.get_mut(&new.node).expect("it is known, above");
         let (start, boot) = (known.start, known.boot);
@@ -114,7 +115,8 @@ impl State {
         self.write(entry, None, &record);
     }
 
-    /// Starts of members stay. Of the others the lowest id makes room: ids only grow.
+    /// Makes room for a start record by evicting the non-member with the lowest ID, which is the
+    /// oldest.
     fn room_for_start(&mut self, entry: &mut Entry) -> bool {
         if self.starts.len() < limits::STARTS {
             return true;
@@ -154,7 +156,8 @@ impl State {
             }
         }
         if version >= DIGESTS && self.written.is_none() {
-            // The whole state once, so that nodes which differ by now are found too.
+            // Seed the running digest with the whole state, to detect nodes that have already
+            // diverged.
             self.written = Some(self.digest());
         }
         self.cluster.version = version;

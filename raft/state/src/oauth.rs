@@ -20,10 +20,10 @@ use crate::effects::CommandResult;
 use crate::rows::oauth::{self as rows, OAuthRow, RenewalLease, SignIn, SignInRules};
 use crate::users::UserKey;
 
-/// The actor in records of what the nodes do by themselves.
+/// The actor name in records of the gateway's own actions.
 pub const GATE_ACTOR: &str = "tollbook";
 
-/// All rows, and what is made from them.
+/// The stored rows and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct OAuthTables {
     rules: Option<SignInRules>,
@@ -33,7 +33,7 @@ pub(crate) struct OAuthTables {
     codes: BTreeMap<SignInId, AuthorizationCode>,
     sign_ins: BTreeMap<SignInId, SignIn>,
     by_grant: BTreeSet<(GrantId, SignInId)>,
-    /// Codes and sign-ins, the first to end first.
+    /// Authorization codes and sign-ins, ordered by expiry.
     by_end: BTreeSet<(Micros, SignInId)>,
     connectors: BTreeMap<ServerId, Connector>,
     leases: BTreeMap<CredentialId, RenewalLease>,
@@ -41,7 +41,7 @@ pub(crate) struct OAuthTables {
 
 impl OAuthTables {
     pub(crate) fn rows(&self) -> impl Iterator<Item = OAuthRow> {
-        // In the order of their bytes, on which the digest of a state depends.
+        // Sort the names bytewise, because the state's digest depends on the order of rows.
         let people: BTreeSet<&String> = self.people.keys().map(|(_, name)| name).collect();
         self.rules
             .iter()
@@ -64,7 +64,7 @@ impl OAuthTables {
         }
     }
 
-    /// Takes one row in and says which one it is; none: it is of no table here.
+    /// Loads one row and returns its identity; `None` if the key belongs to none of these tables.
     pub(crate) fn load(
         &mut self,
         key: &[u8],

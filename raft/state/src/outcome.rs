@@ -20,14 +20,14 @@ use crate::rows::{Hold, OpenCall, Row, SettledCall};
 use crate::text;
 use tollbook_audit::{self as audit, Record};
 
-/// Who closes a call without its outcome.
+/// Why a call is closed without a reported outcome.
 #[derive(Clone, Copy, Debug)]
 enum Closer {
-    /// A later boot of its node.
+    /// The call's node has restarted.
     NodeStart,
-    /// The leader, past the deadline.
+    /// The leader closes the call after its timeout.
     Settle,
-    /// Its node, draining.
+    /// The call's node is shutting down.
     Shutdown,
 }
 
@@ -57,7 +57,8 @@ impl State {
         let Some(open) = self.open_remove(entry, &outcome.call) else {
             return self.late_outcome(entry, outcome, said);
         };
-        // A server that turns a request away unread costs quota, but no approval.
+        // A request that the server rejects without processing it costs quota, but does not use up
+        // its approval.
         let is_turned_away = outcome.status == Status::RpcError && outcome.never_reached;
         self.request_settle(entry, &open, !is_refunded(outcome) && !is_turned_away);
         let refunds = if is_refunded(outcome) {
@@ -67,7 +68,8 @@ impl State {
         } else {
             Vec::new()
         };
-        // What a server may deliver later is awaited; a cluster of older programs would not know.
+        // These calls may still get a late outcome. Older binaries do not expect one after
+        // `detached`.
         let awaited = match outcome.status {
             Status::Unknown => true,
             Status::Detached => self.version() >= PROGRAMS,
@@ -85,8 +87,8 @@ impl State {
         self.ending(entry, &ending(outcome, said, open.grant, &refunds))
     }
 
-    /// Ends a call. What one that goes on holds is kept for its next round, unless it was given
-    /// back.
+    /// Ends a call. If the server asked for more input, the call's reservations are retained for
+    /// the next round, unless they were refunded.
     pub(crate) fn end_call(
         &mut self,
         entry: &mut Entry,
@@ -107,8 +109,8 @@ impl State {
         ended
     }
 
-    /// A real outcome after `unknown` or `detached` is one more record, and gives nothing back: the
-    /// quota's answer was final. A second one of those says nothing.
+    /// Records a real outcome that arrives after `unknown` or `detached`. It refunds nothing,
+    /// because the quota charge was final. A second `unknown` or `detached` is not recorded.
     fn late_outcome(
         &mut self,
         entry: &mut Entry,
@@ -128,7 +130,7 @@ impl State {
         self.ending(entry, &late)
     }
 
-    /// Closes what was admitted before `before`, oldest first, a bounded number at a time.
+    /// Closes a bounded number of the calls that were admitted before `before`, oldest first.
     pub(crate) fn settle(&mut self, entry: &mut Entry, before: Micros) -> CommandResult {
         let mut calls = self.open_where(|open| open.admitted < before);
         let more = calls.len() > limits::SETTLE_CALLS;
@@ -138,13 +140,13 @@ impl State {
         CommandResult::Settled { closed, more }
     }
 
-    /// Closes what earlier boots of this node left open.
+    /// Closes the calls that earlier boots of this node left open.
     pub(crate) fn close_earlier_boots(&mut self, entry: &mut Entry, by: BatchProposer) {
         let calls = self.open_where(|open| open.node == by.node && open.boot != by.boot);
         self.close(entry, calls, Closer::NodeStart);
     }
 
-    /// Closes what this boot still has open.
+    /// Closes the calls that this boot still has open.
     pub(crate) fn close_boot(&mut self, entry: &mut Entry, by: BatchProposer) {
         let calls = self.open_where(|open| open.node == by.node && open.boot == by.boot);
         self.close(entry, calls, Closer::Shutdown);
@@ -306,8 +308,8 @@ fn ending<'a>(
     }
 }
 
-/// Only what provably never reached the upstream: nothing was sent, or no connection was made.
-/// Both the status and the proposer must say so.
+/// Quota is refunded only if the call provably never reached the server: nothing was sent, or no
+/// connection was made. Both the status and the proposer must say so.
 fn is_refunded(outcome: &Outcome) -> bool {
     let possible = match outcome.status {
         Status::NotSent | Status::UpstreamDown => true,

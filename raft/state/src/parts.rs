@@ -22,7 +22,7 @@ use crate::effects::{Bound, CommandResult, Unauthorised};
 use crate::rows::{Grant, Row};
 use crate::{GATE_ACTOR, State, describe, limits, text};
 
-/// What a further part has in place of a token. No token hashes to it.
+/// The placeholder token hash of a further part. No token hashes to it.
 const PART_TOKEN: TokenHash = TokenHash(*b"tollbook: part of another grant\0");
 const PREFIX_BYTES_MAX: usize = 16;
 
@@ -62,7 +62,8 @@ impl PartTables {
     }
 }
 
-/// Whether a text can be a prefix: `[a-z][a-z0-9-]{0,15}`, except `tools`, which tool search has.
+/// Whether a text is a valid prefix: `[a-z][a-z0-9-]{0,15}`, except `tools`, which is reserved for
+/// tool search.
 #[must_use]
 pub fn is_prefix(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
@@ -89,13 +90,13 @@ pub fn default_prefix(name: &str) -> Cow<'_, str> {
 }
 
 impl Grant {
-    /// Whether it is a further server of a grant with a token, and so has no token of its own.
+    /// Whether this is a further part of a grant with a token, and so has no token of its own.
     #[must_use]
     pub fn is_part(&self) -> bool {
         self.token == PART_TOKEN
     }
 
-    /// Whether clients present a token of this very grant.
+    /// Whether this grant has a token of its own.
     #[must_use]
     pub fn has_token(&self) -> bool {
         !self.is_part() && !self.is_of_sign_ins()
@@ -109,7 +110,8 @@ impl State {
         self.grant(self.parts.parent_of.get(part)?)
     }
 
-    /// The grant whose token opens this one.
+    /// The grant whose token authenticates calls under `grant`: its parent for a part, or else
+    /// itself.
     #[must_use]
     pub fn token_holder<'s>(&'s self, grant: &'s Grant) -> &'s Grant {
         let parent = grant.is_part().then(|| self.parent_of(&grant.id));
@@ -193,7 +195,7 @@ impl State {
         result
     }
 
-    /// The grant, if its servers can be changed by hand, and its row.
+    /// Returns the grant and its parts row, if an administrator can change the grant's servers.
     fn parts_to_change(&self, id: GrantId) -> Result<(Grant, GrantParts), CommandResult> {
         let grant = self.grant(&id).ok_or(CommandResult::NotFound)?;
         if grant.revoked_at.is_some() || !grant.has_token() {
@@ -343,7 +345,8 @@ impl State {
         Ok(DONE)
     }
 
-    /// Nobody chooses an SSO grant's prefixes, so a taken one gets the end of the server's ID.
+    /// Picks an unused prefix. An SSO grant's prefixes are automatic, so on a collision the end of
+    /// the server's ID is appended.
     fn free_prefix(&self, taken: &[(String, GrantId)], server: ServerId) -> Option<String> {
         let usual = default_prefix(&self.server(&server)?.name).into_owned();
         let head = usual.get(..9).unwrap_or(&usual);
@@ -390,8 +393,8 @@ impl State {
         is_moved && old.has_token() && self.has_parts(&old.id)
     }
 
-    /// Passes a grant's revocation, owner, expiry or new token on to its parts. A new revision
-    /// makes their calls that were evaluated before that stale.
+    /// Propagates a grant's revocation, owner, expiry or new token to its parts. Their new
+    /// revisions make calls that were evaluated earlier stale.
     pub(crate) fn update_parts(&mut self, entry: &mut Entry, actor: &str, old: &Grant) {
         let Some(grant) = self.grant(&old.id).cloned() else {
             return;
@@ -410,7 +413,7 @@ impl State {
         }
     }
 
-    /// Takes a deleted grant out of the rows.
+    /// Removes a deleted grant from the parts tables.
     pub(crate) fn forget_parts(&mut self, entry: &mut Entry, id: GrantId) {
         if self.parts.remove(&id).is_some() {
             entry.touch(Row::Parts(id));

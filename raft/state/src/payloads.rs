@@ -15,11 +15,11 @@ use tollbook_audit::record::{PayloadRef, RecordedPayload};
 /// The payload file that is being filled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PayloadFile {
-    /// The index of the first record whose payload is in it.
+    /// The file's name: the index of the first record whose payload is in it.
     pub file: u64,
-    /// Its length.
+    /// The file's length.
     pub bytes: u64,
-    /// The time of its first payload.
+    /// The time of the file's first payload.
     #[serde(with = "crate::times::micros")]
     pub began: Micros,
 }
@@ -83,8 +83,8 @@ impl State {
         }
     }
 
-    /// Gives a payload its place in a file. The entry's next record must be the one that refers to
-    /// it.
+    /// Assigns a payload its position in a file. The entry's next record must be the one that
+    /// refers to the payload.
     pub(crate) fn place_payload(
         &mut self,
         entry: &mut Entry,

@@ -1,30 +1,31 @@
-//! Bugs that the simulator must find, planted one at a time, in this crate and in those above it.
-//! Without the feature `planted`, which nothing that ships has, each is the constant `false`.
+//! Deliberate bugs that the simulator must find, enabled one at a time, in this crate and its
+//! dependents. Without the feature `planted`, which no release has, each check is the constant
+//! `false`.
 
 /// A bug to plant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// An entry takes its leader's time, even where that goes back.
+    /// The replicated time follows the leader's clock even when that goes back.
     ClockBack,
-    /// A grant that was revoked goes on.
+    /// Calls under a revoked grant are still admitted.
     DropRevocation,
-    /// An intent is admitted whatever it was decided under.
+    /// An intent is admitted even if it was evaluated under outdated revisions.
     DropRevisionCheck,
-    /// An outcome adds nothing to what its owner has seen.
+    /// An outcome adds nothing to the user's label counters.
     DropSeenBytes,
-    /// An approval is not used up by the call that it lets pass.
+    /// An approval is not used up by the call that it admits.
     KeepApproval,
-    /// The log goes up to an index whose state is not on disk.
+    /// The Raft log is purged up to an index whose state is not on disk yet.
     PurgeEarly,
-    /// A purge of the log takes a file that ends with the first entry to stay.
+    /// A purge of the Raft log deletes a file whose last entry must be retained.
     PurgeGreedily,
     /// A refund gives back twice what was reserved.
     RefundTwice,
     /// A write counts as durable before its sync.
     ReplyBeforeDurable,
-    /// A seal may be signed before log and segments are synced.
+    /// A checkpoint may be signed before the Raft log and the audit segments are synced.
     SignUnsynced,
-    /// A batch has its effects each time that it commits.
+    /// Batches are not deduplicated.
     SkipDedup,
     /// The payloads of records that came with a snapshot are not fetched.
     SkipPayloadRepair,
@@ -37,7 +38,6 @@ pub enum Bug {
 }
 
 impl Bug {
-    /// All of them.
     pub const ALL: [Self; 15] = [
         Self::ClockBack,
         Self::DropRevocation,
@@ -79,7 +79,7 @@ mod switch {
         static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
     }
 
-    /// Plants a bug on this thread, or takes it out.
+    /// Enables a bug on this thread; `None` disables it.
     pub fn plant(bug: Option<Bug>) {
         PLANTED.set(bug);
     }

@@ -82,7 +82,8 @@ impl State {
         }
     }
 
-    /// Refused while a grant that is not revoked names it: without one it would deny all.
+    /// Fails while an unrevoked grant uses the policy, because that grant would then deny every
+    /// call.
     pub(crate) fn policy_remove(
         &mut self,
         entry: &mut Entry,
@@ -139,7 +140,7 @@ impl State {
 }
 
 impl Policy {
-    /// The former revisions of the one that comes next.
+    /// The `past` of this policy's next revision.
     fn history(&self) -> alloc::vec::Vec<PastRevision> {
         let forget = self
             .past

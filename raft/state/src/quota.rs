@@ -16,41 +16,41 @@ use crate::planted::{self, Bug};
 use crate::rows::{Grant, Hold, Row};
 use crate::windows;
 
-/// What one intent would reserve, on top of the counters as they are.
+/// The amounts that one intent would reserve, on top of the current counters.
 #[derive(Debug)]
 pub(crate) struct Tally<'a> {
     state: &'a State,
     grant: &'a Grant,
     pub(crate) t: Micros,
     added: BTreeMap<CounterKey, u64>,
-    /// What an earlier round of the call holds: it is not charged again.
+    /// Reservations from an earlier round of the call, which are not charged again.
     kept: Vec<Hold>,
 }
 
-/// What one call holds.
+/// The quota reservations of one call.
 #[derive(Debug, Default)]
 pub(crate) struct Held {
-    /// Of an earlier round.
+    /// Carried over from an earlier round.
     pub(crate) kept: Vec<Hold>,
-    /// Charged to it.
+    /// Charged in this round.
     pub(crate) new: Vec<Hold>,
 }
 
-/// The first limit, in the policy's order, that a call does not pass.
+/// The first limit, in policy order, that denies a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Spent {
     pub(crate) row: u32,
     pub(crate) why: LimitFailure,
 }
 
-/// What a limit does not pass.
+/// Why a limit denies a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LimitFailure {
     /// An amount that could not be read, or that is over `limits::AMOUNT_MAX`.
     Amount,
-    /// It would take the counter over its `max`.
+    /// The amount would take the counter over its `max`.
     Max,
-    /// It is over `max` by itself, so no window has room for it.
+    /// The amount alone is over `max`, so no window has room for it.
     OverMax,
 }
 
@@ -65,7 +65,8 @@ impl<'a> Tally<'a> {
         }
     }
 
-    /// Reserves all charges of one call, or none and says which one fails.
+    /// Reserves all charges of one call. On failure it reserves none, and returns the failing
+    /// limit.
     pub(crate) fn reserve<'r>(
         &mut self,
         charges: impl Iterator<Item = (Charge, &'r LimitRow)>,
@@ -116,7 +117,7 @@ impl<'a> Tally<'a> {
         Ok(())
     }
 
-    /// As much as `amount` of what an earlier round holds of this counter, in whichever window.
+    /// Takes up to `amount` from an earlier round's reservation of this counter, in any window.
     fn take_kept(&mut self, key: &CounterKey, amount: u64) -> Option<Hold> {
         let is_same = |of: &CounterKey| {
             (of.window, &of.account, &of.counter) == (key.window, &key.account, &key.counter)
@@ -155,12 +156,13 @@ impl<'a> Tally<'a> {
         }
     }
 
-    /// What to add to each counter. A counter that gets nothing is not made.
+    /// The amount to add to each counter. Zero amounts are left out, so that they create no
+    /// counter.
     pub(crate) fn into_added(self) -> impl Iterator<Item = (CounterKey, u64)> {
         self.added.into_iter().filter(|(_, amount)| *amount > 0)
     }
 
-    /// How many counters it would make.
+    /// The number of counters that charging this tally would create.
     pub(crate) fn new_counters(&self) -> usize {
         let new = |(key, amount): &(&CounterKey, &u64)| {
             **amount > 0 && !self.state.counters.contains_key(key)
@@ -189,7 +191,7 @@ impl State {
             })
     }
 
-    /// Books what a tally reserved.
+    /// Adds a tally's reservations to the counters.
     pub(crate) fn charge(&mut self, entry: &mut Entry, added: Vec<(CounterKey, u64)>) {
         for (key, amount) in added {
             entry.touch(Row::Counter(key.clone()));
@@ -200,13 +202,13 @@ impl State {
         }
     }
 
-    /// Gives back to the windows that were charged, never below zero. A window so long past that
-    /// its counter is gone gets nothing. Returns what was given back.
+    /// Refunds reservations to the windows that were charged, never below zero. A window whose
+    /// counter has been deleted gets nothing. Returns the refunds to record.
     pub(crate) fn refund(&mut self, entry: &mut Entry, held: Vec<Hold>) -> Vec<Hold> {
         let mut refunds = Vec::new();
         for hold in held {
             let Some(used) = self.counters.get_mut(&hold.key) else {
-                // Its window is over: nothing is left to count it, but it was given back.
+                // The window has expired and its counter is gone, but the refund is still recorded.
                 refunds.extend((self.version() >= LASTING).then_some(hold));
                 continue;
             };
@@ -224,7 +226,7 @@ impl State {
         refunds
     }
 
-    /// Takes over what was used in another log. No counter goes down, so it is safe to repeat.
+    /// Imports quota usage from another cluster. No counter decreases, so it is safe to repeat.
     pub(crate) fn counters_put(
         &mut self,
         entry: &mut Entry,
@@ -256,8 +258,8 @@ impl State {
         self.recorded_since(entry, first)
     }
 
-    /// Removes counters whose window is over, a bounded number at a time: nothing is charged to
-    /// them any more, and a call knows by itself what it would give back.
+    /// Removes a bounded number of counters whose window has ended. Nothing is charged to them any
+    /// more, and each open call stores the amounts that it would refund.
     pub(crate) fn forget_counters(&mut self, entry: &mut Entry) {
         for _ in 0..limits::FORGET_COUNTERS {
             let oldest = self.counters.first_entry();
@@ -269,7 +271,7 @@ impl State {
         }
     }
 
-    /// The same as clusters before `LASTING` did it, an hour later.
+    /// Like `forget_counters`, but an hour after the window ends, as clusters before `LASTING` do.
     pub(crate) fn prune_counters(&mut self, entry: &mut Entry) {
         for _ in 0..limits::PRUNE_COUNTERS {
             let Some(oldest) = self.counters.first_entry() else {

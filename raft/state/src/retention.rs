@@ -85,8 +85,8 @@ impl State {
         history.is_none_or(|history| history.user.is_some_and(is_held))
     }
 
-    /// Refuses to prune what a hold or an export needs. `since` is the time of the first record
-    /// that stays, if it is known.
+    /// Rejects pruning records that a legal hold or an export needs. `since` is the time of the
+    /// first retained record, if it is known.
     pub(crate) fn check_prunable(
         &self,
         pruned: &Pruned,

@@ -15,11 +15,11 @@
 //! | `j` | [`JoinToken`] | token id |
 //! | `k` | cluster: members, removed ids, version, leader, log key | |
 //! | `l` | [`NodeBoot`] of a node | node (4 bytes, big endian) |
-//! | `m` | meta: place in the Raft log, time, epoch, audit head | |
+//! | `m` | meta: position in the Raft log, time, epoch, audit head | |
 //! | `n` | a grant's gapless record counter `gs` | grant id |
 //! | `o` | sequence numbers seen of one boot | node (4 bytes), boot (8 bytes), big endian |
 //! | `p` | [`Policy`] | name |
-//! | `q` | hash of the tools that a server named | server id |
+//! | `q` | hash of a server's tool list | server id |
 //! | `r` | [`Pruned`] | |
 //! | `s` | [`Server`] | server id |
 //! | `t` | [`Grant`] | grant id |
@@ -29,7 +29,7 @@
 //! | `y` | [`VaultRow`] | |
 //! | `z` | [`PayloadFile`](crate::PayloadFile) that is being filled | |
 //! | `Z` | capture setting | |
-//! | `w` | digest of all that was written, from [`DIGESTS`] on | |
+//! | `w` | running digest of all writes, from [`DIGESTS`] on | |
 //! | `A` | request for approval | its id |
 //! | `B` | a user's label counters | postcard of the account |
 //! | `C` | authorization code | id of its sign-in |
@@ -51,6 +51,7 @@
 //! | `S` | [`SignIn`] | its id |
 //! | `T` | tool | server id, name |
 //! | `U` | [`Destination`](crate::Destination) | name |
+//! | `V` | further definitions of a tool | server id, name |
 //! | `W` | legal hold | name |
 //! | `X` | retention setting | |
 //! | `Y` | the parts of a grant | grant id |
@@ -60,7 +61,7 @@
 //! | `3` | [`User`](crate::command::User) | user ID (8 bytes, big endian) |
 //! | `4` | [`GrantHistory`](crate::command::GrantHistory) | grant id |
 //! | `5` | users have yet to be imported from the audit log | |
-//! | `6` | the days for which a grant has sealed keys | grant id |
+//! | `6` | the days for which a grant has encrypted keys | grant id |
 //! | `~` | [`DiskDayKey`](crate::DiskDayKey), not loaded | grant id, day (4 bytes, big endian) |
 
 pub(crate) mod console;
@@ -87,48 +88,44 @@ use crate::times::{micros, micros_option};
 /// The right of one agent to call one server under one policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// Public handle.
     pub id: GrantId,
-    /// What people call it.
+    /// The grant's name.
     pub label: String,
-    /// The person it belongs to; without one it is its own owner.
+    /// The user to whom the grant belongs. Without an owner, the grant has its own counters in the
+    /// owner scope.
     pub owner: Option<String>,
-    /// The one server it is for.
     pub server: ServerId,
-    /// Name of its policy; none denies all.
+    /// The name of the grant's policy; `None` denies all calls.
     pub policy: Option<String>,
-    /// Hash of its token.
     pub token: TokenHash,
-    /// The token before, while it stays valid beside it.
+    /// The previous token, which stays valid for a while after a rotation.
     pub former: Option<FormerToken>,
-    /// Not valid before this.
     #[serde(with = "micros_option")]
     pub not_before: Option<Micros>,
-    /// Not valid from this on.
+    /// The grant is invalid from this time on.
     #[serde(with = "micros_option")]
     pub expires: Option<Micros>,
-    /// When it was made.
     #[serde(with = "micros")]
     pub created: Micros,
-    /// When it was revoked. That is final.
+    /// Revocation is final.
     #[serde(with = "micros_option")]
     pub revoked_at: Option<Micros>,
-    /// 1 for a new one; every change adds 1.
+    /// Starts at 1, and increases with every change.
     pub revision: u64,
 }
 
-/// A token that another one took the place of.
+/// A token that was replaced by a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerToken {
-    /// Its hash.
     pub token: TokenHash,
-    /// Not valid from this on.
+    /// When the token expires.
     #[serde(with = "micros")]
     pub until: Micros,
 }
 
 impl Grant {
-    /// Hash of the former token, while that is valid. Whether the grant is live it does not say.
+    /// The former token's hash, if that token is still valid. Does not check that the grant is
+    /// active.
     #[must_use]
     pub fn former_at(&self, now: Micros) -> Option<TokenHash> {
         self.former
@@ -137,37 +134,35 @@ impl Grant {
     }
 }
 
-/// An upstream that grants may point at.
+/// An upstream MCP server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Server {
-    /// Its id, also in its endpoint.
+    /// Also part of the server's endpoint URL.
     pub id: ServerId,
-    /// What people call it; no two servers share one.
+    /// Unique among servers.
     pub name: String,
-    /// How it is reached.
     pub upstream: Upstream,
-    /// When it was made.
     #[serde(with = "micros")]
     pub created: Micros,
-    /// 1 for a new one; every change adds 1.
+    /// Starts at 1, and increases with every change.
     pub revision: u64,
 }
 
-/// A policy in its revision in force. Former ones are remembered by digest only: a call that was
-/// decided under one of them is stale, so their tables are never asked.
+/// The active revision of a policy. Former revisions are listed only by digest: a call that was
+/// evaluated under one of them is stale, so their tables are never needed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
-    /// What grants point at.
+    /// The name by which grants refer to the policy.
     pub name: String,
-    /// 1 for a new one; every change adds 1.
+    /// Starts at 1, and increases with every change.
     pub revision: u64,
-    /// Digest of its canonical form.
+    /// The digest of the canonical form.
     pub digest: PolicyDigest,
     /// The document as it was applied.
     pub text: String,
-    /// What denials name.
+    /// Denials refer to these by index.
     pub rules: Vec<RuleRow>,
-    /// What charges name.
+    /// Charges refer to these by index.
     pub limits: Vec<LimitRow>,
     /// When this revision was applied.
     #[serde(with = "micros")]
@@ -179,221 +174,202 @@ pub struct Policy {
 /// A former revision of a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastRevision {
-    /// Its number.
     pub revision: u64,
-    /// Digest of its canonical form.
+    /// The digest of the canonical form.
     pub digest: PolicyDigest,
-    /// When it was applied.
     #[serde(with = "micros")]
     pub applied: Micros,
 }
 
-/// A server's credential. Who has no data key can read all of it but the value.
+/// A credential for an upstream server. Only the value is encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credential {
     /// Random.
     pub id: CredentialId,
-    /// What servers name it by.
+    /// The name by which servers refer to the credential.
     pub name: String,
-    /// The person it belongs to; none: it is everybody's.
+    /// The user to whom the credential belongs; `None` for a shared credential.
     pub owner: Option<String>,
-    /// 1 for a new one; every value adds 1.
+    /// Starts at 1, and increases with every new value.
     pub version: u64,
-    /// The value.
+    /// The encrypted value.
     pub sealed: Vec<u8>,
-    /// When it got this value.
+    /// When the current value was set.
     #[serde(with = "micros")]
     pub set: Micros,
-    /// From whom: the public id of an admin token.
+    /// The user or admin token that set the current value.
     pub actor: String,
 }
 
 impl Credential {
-    /// Whether it was obtained by OAuth, and not set by somebody.
+    /// Whether the credential was obtained by OAuth, and not set by hand.
     #[must_use]
     pub fn is_oauth(&self) -> bool {
         oauth::is_oauth(&self.name)
     }
 
-    /// The generation of the payload secret that it holds, if it holds one.
+    /// The generation of the payload secret, if this credential holds one.
     #[must_use]
     pub fn payload_generation(&self) -> Option<u32> {
         crate::command::generation_of(&self.name).filter(|_| self.owner.is_none())
     }
 
-    /// From when the key that it holds signs requests, if it holds such a key.
+    /// The time from which the key signs requests, if this credential holds a signing key.
     #[must_use]
     pub fn signs_from(&self) -> Option<Micros> {
         crate::command::signing_start(&self.name).filter(|_| self.owner.is_none())
     }
 
-    /// Whether the gateway made it for itself. Lists of credentials leave it out.
+    /// Whether the gateway created the credential for itself. Lists of credentials leave these out.
     #[must_use]
     pub fn is_internal(&self) -> bool {
         self.is_oauth() || self.payload_generation().is_some() || self.signs_from().is_some()
     }
 }
 
-/// The keys that seal credentials, as others wrap them.
+/// The wrapped data keys that encrypt credentials, and the recovery key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VaultRow {
-    /// Drawn with the first key.
+    /// Generated with the first key.
     pub id: VaultId,
-    /// Oldest first; the last one seals. Two while values are sealed anew, else one.
+    /// Oldest first; the last one encrypts new values. There are two during a rotation, and
+    /// otherwise one.
     pub keys: Vec<WrappedDataKey>,
-    /// The recovery key, sealed by the newest data key.
+    /// The recovery key, encrypted with the newest data key.
     pub recovery: Vec<u8>,
-    /// It was shown to somebody, and is to nobody else.
+    /// Whether the recovery key has been shown. It is shown only once.
     pub shown: bool,
 }
 
 impl VaultRow {
-    /// Number of the key that seals.
+    /// The number of the data key that encrypts new values.
     #[must_use]
     pub fn newest(&self) -> Option<u32> {
         self.keys.last().map(|key| key.number)
     }
 }
 
-/// What one call holds of one counter.
+/// One call's reservation on one quota counter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hold {
-    /// Which one.
     pub key: CounterKey,
-    /// How much.
     pub amount: u64,
 }
 
 /// An admitted call without outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenCall {
-    /// Its id.
     pub call: CallId,
-    /// The grant it was made under.
     pub grant: GrantId,
-    /// The node that forwards it.
+    /// The node that forwards the call.
     pub node: u32,
-    /// That node's boot.
+    /// That node's boot ID.
     pub boot: u64,
-    /// When it was admitted.
     #[serde(with = "micros")]
     pub admitted: Micros,
-    /// Index of its intent record.
+    /// The index of the call's intent record.
     pub index: u64,
-    /// What it holds.
+    /// The call's quota reservations.
     pub held: Vec<Hold>,
 }
 
 /// A call closed as `unknown` or `detached`, whose late outcome would still be recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettledCall {
-    /// Its id.
     pub call: CallId,
-    /// The grant it was made under.
     pub grant: GrantId,
-    /// Counts closings; the smallest is forgotten first.
+    /// Increases with each closed call. The lowest is evicted first.
     pub order: u64,
 }
 
-/// What the log says of itself in its first record.
+/// The audit log's identity, from its genesis record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BookOrigin {
-    /// C2SP origin line.
+    /// The log ID: the origin line of C2SP checkpoints.
     pub origin: String,
     /// C2SP verifier key of the log.
     pub log_key: String,
     /// Members at genesis, each with its verifier key.
     pub members: Vec<(u32, String)>,
-    /// Version of the program that made it.
+    /// The version of the binary that created the audit log.
     pub software: String,
-    /// Last note of the log that this one continues.
+    /// The last checkpoint of the audit log that this one continues.
     pub prior: Option<String>,
-    /// When it was made.
     #[serde(with = "micros")]
     pub created: Micros,
 }
 
-/// Part of a Raft membership.
+/// A node's role in the Raft membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberRole {
-    /// Catches up, does not vote.
+    /// Replicates the state, but does not vote.
     Learner,
-    /// Votes.
     Voter,
 }
 
-/// Who belongs to the cluster, ordered by node.
+/// The cluster's members, ordered by node ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
-    /// A node in both halves of a joint configuration stands here once.
+    /// A node that is in both halves of a joint configuration is listed once.
     pub nodes: Vec<Member>,
 }
 
 /// One node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id.
     pub node: u32,
-    /// Whether it votes.
     pub role: MemberRole,
-    /// What people call it.
     pub name: String,
-    /// C2SP verifier key of its cosigning key.
+    /// The C2SP verifier key of the node's cosigning key.
     pub key: String,
 }
 
 /// The newest start of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeBoot {
-    /// Its id.
     pub node: u32,
-    /// How often its directory was started.
+    /// How often the node's data directory has been started.
     pub start: u64,
-    /// The boot of that start.
+    /// The boot ID of this start.
     pub boot: u64,
-    /// Version of the program.
+    /// The binary's version.
     pub software: String,
-    /// Highest version of commands that the program knows.
+    /// The highest cluster version that the binary supports.
     pub speaks: u16,
-    /// Boots whose start was refused, the newest last; at most `limits::BOOTS_PER_NODE`.
+    /// The boot IDs of rejected starts, newest last; at most `limits::BOOTS_PER_NODE`.
     pub refused: Vec<u64>,
 }
 
 /// A token that one node may join with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
-    /// Its public id.
     pub id: JoinTokenId,
-    /// Hash of the token.
     pub hash: TokenHash,
-    /// Not valid from this on.
     #[serde(with = "micros")]
     pub expires: Micros,
-    /// Who joined with it.
+    /// The node that has used the token.
     pub joined: Option<JoinedNode>,
-    /// Uses that were refused since, as far as they were recorded.
+    /// The number of rejected reuses that were recorded.
     pub refusals: u32,
 }
 
 /// A node that joined with a token. Raft says whether it is a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinedNode {
-    /// The id that it was given.
+    /// The assigned node ID.
     pub node: u32,
-    /// What people call it.
     pub name: String,
-    /// C2SP verifier key of its cosigning key.
+    /// The C2SP verifier key of the node's cosigning key.
     pub verifier_key: String,
-    /// What its certificate is known by.
+    /// The public key of the node's certificate.
     pub certificate: [u8; 32],
 }
 
 /// The newest entry that was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedEntry {
-    /// Its term.
     pub term: u64,
-    /// Its index in the Raft log.
+    /// The entry's index in the Raft log.
     pub log_index: u64,
 }
 
@@ -402,10 +378,10 @@ pub struct AppliedEntry {
 pub(crate) struct StateMeta {
     /// None before the first entry.
     pub(crate) applied: Option<AppliedEntry>,
-    /// The log's time. Never goes back.
+    /// The replicated time, which never goes back.
     #[serde(with = "micros")]
     pub(crate) now: Micros,
-    /// The clamp in progress has its `clock` record already.
+    /// The leader's clock is behind, and a `clock` record for that has been written.
     pub(crate) clamped: bool,
     /// Counts changes of membership and log key, and recoveries, since genesis.
     pub(crate) epoch: u32,
@@ -413,17 +389,17 @@ pub(crate) struct StateMeta {
     pub(crate) settled: u64,
 }
 
-/// What changes with the cluster, not with each entry.
+/// Cluster-wide state that changes rarely, unlike the meta row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClusterRow {
     pub(crate) members: Membership,
-    /// Were members and are none; none is below `removed_below`.
+    /// The IDs of former members. None is below `removed_below`.
     pub(crate) removed: BTreeSet<u32>,
-    /// Below it every id that is no member's counts as removed.
+    /// Every lower ID that is not a member's counts as removed.
     pub(crate) removed_below: u32,
-    /// Highest node id that was ever given or a member's.
+    /// The highest node ID that was ever assigned or in a membership.
     pub(crate) highest: u32,
-    /// Commands up to this version are applied.
+    /// The cluster version. Only commands up to this version are applied.
     pub(crate) version: u16,
     /// The newest leader whose first entry was applied.
     pub(crate) lead: Option<Lead>,
@@ -445,7 +421,7 @@ impl Default for ClusterRow {
     }
 }
 
-/// Who leads, since which term. A later leader compares greater, also within a term.
+/// A leader and its term. A later leader compares greater, even within one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Lead {
     pub(crate) term: u64,
@@ -472,20 +448,20 @@ fn in_one_piece<S: Serializer>(bytes: &Option<Vec<u8>>, serializer: S) -> Result
     bytes.as_deref().map(OnePiece).serialize(serializer)
 }
 
-/// A grant's gapless counter as it is stored.
+/// The stored form of a grant's gapless record counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GsRow {
     pub(crate) grant: GrantId,
-    /// Of its newest record.
+    /// The sequence number of the grant's latest record.
     pub(crate) gs: u64,
 }
 
-/// What a server gave a grant, as it is stored.
+/// The stored form of a handle that a server issued to a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HandleRow {
     pub(crate) grant: GrantId,
     pub(crate) handle: Handle,
-    /// The smallest is forgotten first.
+    /// The insertion order. The lowest is evicted first.
     pub(crate) order: u64,
 }
 
@@ -498,38 +474,38 @@ pub(crate) struct DayKeyRow {
     pub(crate) key: Option<DayKey>,
 }
 
-/// A call that the server asked back about, until the client goes on with it.
+/// A call whose server asked for more input, until the client resumes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct InputRound {
     pub(crate) grant: GrantId,
-    /// What the client names to go on.
+    /// The handle with which the client resumes the call.
     pub(crate) asks: Handle,
     pub(crate) call: CallId,
     #[serde(with = "micros")]
     pub(crate) asked: Micros,
-    /// What it holds, for its next round.
+    /// The quota reservations that carry over to the next round.
     pub(crate) held: Vec<Hold>,
 }
 
-/// Keys of earlier days are being removed.
+/// The progress of deleting the day keys of pruned records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sweep {
     /// The first day whose keys stay.
     pub(crate) day: u32,
-    /// The last key that was looked at.
+    /// The last key that was examined.
     pub(crate) upto: Option<(GrantId, u32)>,
 }
 
-/// How far the census is.
+/// The progress of the daily census, which records each grant's record count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CensusProgress {
-    /// Day of the last one that is done.
+    /// The day of the last complete census.
     pub(crate) day: u32,
-    /// Of the one that is not done: the last grant that was told of.
+    /// The last grant that an unfinished census has covered.
     pub(crate) upto: Option<GrantId>,
 }
 
-/// What a server offered, as it is stored.
+/// The stored hash of a server's tool list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ManifestRow {
     pub(crate) server: ServerId,
@@ -548,7 +524,7 @@ pub(crate) struct AppliedSequences {
     pub(crate) mask: u64,
 }
 
-/// Names one row.
+/// Identifies one row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Row {
     Baseline,
@@ -654,7 +630,7 @@ pub(crate) const USER_IMPORT: u8 = b'5';
 pub(crate) const GRANT_DAYS: u8 = b'6';
 
 impl Row {
-    /// Its key in the state family.
+    /// The row's key in the store's column family for the state.
     pub(crate) fn key(&self) -> Vec<u8> {
         match self {
             Self::Baseline => joined(BASELINE, &[]),

@@ -30,7 +30,7 @@ pub(crate) enum StoredSender {
 }
 
 impl SenderTables {
-    /// The same with only what an administrator has configured.
+    /// A copy with only the bindings, which administrators configure.
     pub(crate) fn configuration(&self) -> Self {
         Self {
             bindings: self.bindings.clone(),
@@ -94,7 +94,8 @@ impl SenderTables {
 
     fn use_proof(&mut self, entry: &mut Entry, proof: UsedProof) -> Applying {
         self.forget_proofs(entry);
-        // The log's time decides: an expired proof may have been forgotten.
+        // Reject expired proofs by the replicated time, because they may have been removed from the
+        // set.
         if proof.until <= entry.t || self.proofs.contains(&proof) {
             return Err(CommandResult::Conflict { revision: 0 });
         }
@@ -177,7 +178,7 @@ impl State {
         let parts = self.parts_of(&grant).map(|(_, part)| part);
         let parts = Vec::from_iter(parts.filter(|part| part.is_part()).cloned());
         let result = self.grant_change_from(entry, (actor, "grant_put"), old, grant);
-        // A new revision makes the calls stale that were checked against the old binding.
+        // New revisions make calls stale if they were checked against the old binding.
         for mut part in parts {
             part.revision = part.revision.saturating_add(1);
             self.grant_change(entry, actor, "grant_put", part);

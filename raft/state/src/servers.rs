@@ -75,8 +75,8 @@ impl State {
         }
     }
 
-    /// Refused while a grant that is not revoked points at it, expired ones included: their time
-    /// can be extended. Revoked grants keep the id of a server that is gone.
+    /// Fails while an unrevoked grant uses the server, even an expired grant, because that can be
+    /// extended. Revoked grants keep the ID of the removed server.
     pub(crate) fn server_remove(
         &mut self,
         entry: &mut Entry,
@@ -158,7 +158,7 @@ impl State {
     }
 }
 
-/// Who did what.
+/// The actor, action and object of an `admin` record about a server.
 #[derive(Clone, Copy)]
 struct AdminAction<'a> {
     actor: &'a str,

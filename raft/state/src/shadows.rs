@@ -21,16 +21,15 @@ use crate::{State, limits};
 pub struct ShadowPolicy {
     /// The name of the active policy.
     pub name: String,
-    /// The digest of its canonical form.
+    /// The digest of the shadow's canonical form.
     pub digest: PolicyDigest,
     /// The document as it was applied.
     pub text: String,
-    /// Who applied it.
     pub author: String,
-    /// When.
     #[serde(with = "micros")]
     pub applied: Micros,
-    /// The index of the record of that. Earlier calls were not evaluated under it.
+    /// The index of the audit record that set the shadow. Earlier calls were not evaluated under
+    /// it.
     pub index: u64,
 }
 

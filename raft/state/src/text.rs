@@ -5,7 +5,7 @@ use alloc::string::String;
 use crate::command::{CallId, GrantId, JoinTokenId, ServerId, SignInId};
 use tollbook_audit::hex;
 
-/// A UUID in its usual spelling.
+/// A UUID in its hyphenated form.
 pub(crate) fn uuid(bytes: &[u8; 16]) -> String {
     let mut text = hex(bytes);
     text.reserve_exact(4);
@@ -15,12 +15,12 @@ pub(crate) fn uuid(bytes: &[u8; 16]) -> String {
     text
 }
 
-/// A grant's public handle.
+/// A grant's public ID.
 pub(crate) fn grant(id: &GrantId) -> String {
     handle(&id.0)
 }
 
-/// A sign-in's public handle.
+/// A sign-in's public ID.
 pub(crate) fn sign_in(id: &SignInId) -> String {
     handle(&id.0)
 }
@@ -30,7 +30,7 @@ pub(crate) fn join_token(id: &JoinTokenId) -> String {
     handle(&id.0)
 }
 
-/// Bytes outside base62 cannot be a handle and show as hex.
+/// Formats a base62 ID. An invalid one, which has other bytes, is shown as hex.
 fn handle(id: &[u8; 12]) -> String {
     match str::from_utf8(id) {
         Ok(text) if id.iter().all(u8::is_ascii_alphanumeric) => text.into(),
@@ -38,7 +38,7 @@ fn handle(id: &[u8; 12]) -> String {
     }
 }
 
-/// A hash, where there is one.
+/// An optional hash as hex.
 pub(crate) fn hex_option<const N: usize>(bytes: Option<&[u8; N]>) -> Option<String> {
     bytes.map(|bytes| hex(bytes))
 }

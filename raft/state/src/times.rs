@@ -16,7 +16,7 @@ pub(crate) mod micros {
     }
 }
 
-/// The same for a time that may be absent.
+/// `Option<Micros>` as an optional plain integer.
 pub(crate) mod micros_option {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

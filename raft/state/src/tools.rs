@@ -28,21 +28,21 @@ use crate::rows::tools::{
     self as rows, ApprovalRequest, PinnedHashes, RoleTerms, TaskPolicy, ToolRow,
 };
 
-/// All rows, and what is made from them.
+/// The stored rows and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ToolTables {
     inventories: BTreeMap<ServerId, Inventory>,
     /// No server has an empty map.
     listed: BTreeMap<ServerId, BTreeMap<String, Tool>>,
-    /// Only of tools that have any. No server has an empty map.
+    /// Only for tools that have further definitions. No server has an empty map.
     variants: BTreeMap<ServerId, BTreeMap<String, ToolVariants>>,
     requests: BTreeMap<String, ApprovalRequest>,
     requests_by_grant: BTreeSet<(GrantId, String)>,
     requests_by_end: BTreeSet<(Micros, String)>,
     request_bytes: usize,
-    /// Encoded, since there are many and most numbers are small.
+    /// Label counters. They stay encoded, because there are many and most numbers are small.
     sums: BTreeMap<Account, Box<[u8]>>,
-    /// By the newest hour of each.
+    /// An index of `sums` by each account's latest hour.
     sums_by_hour: BTreeSet<(u64, Account)>,
     staff: BTreeMap<String, Staff>,
     role_terms: BTreeMap<String, RoleTerms>,
@@ -83,7 +83,7 @@ impl ToolTables {
         }
     }
 
-    /// Takes one row in and says which one it is; none: it is of no table here.
+    /// Loads one row and returns its identity; `None` if the key belongs to none of these tables.
     pub(crate) fn load(&mut self, key: &[u8], value: &[u8]) -> Result<Option<ToolRow>, CodecError> {
         Ok(Some(match key.first().copied() {
             Some(rows::INVENTORY) => self.insert_inventory(decode(value)?),

@@ -121,7 +121,8 @@ impl State {
         match &grant.owner {
             Some(owner) if self.version() >= USER_KEYS => Account::Owner(UserKey::of(owner).0),
             Some(owner) => Account::Owner(owner.clone()),
-            // What an agent has read from one of its servers counts at the others.
+            // All parts of a grant share one account, so data read from one server counts at the
+            // others.
             None => Account::Ownerless(self.token_holder(grant).id),
         }
     }
@@ -144,7 +145,7 @@ impl State {
             .collect()
     }
 
-    /// Moves all that is counted for a user to the user's key, adding up what was counted under
+    /// Moves each user's counters to the user's key, and adds up those that were stored under
     /// several spellings. Runs once, when the cluster reaches [`USER_KEYS`].
     pub(crate) fn migrate_user_accounts(&mut self, entry: &mut Entry) {
         self.move_accounts(entry, &keyed);
@@ -174,7 +175,7 @@ impl State {
     }
 }
 
-/// Gives the account that takes another one's place; none for an account that stays.
+/// Maps an account to the one that replaces it; `None` if it stays.
 pub(crate) type AccountMove<'a> = &'a dyn Fn(&Account) -> Option<Account>;
 
 /// The account under its user's key; none if it already is, or is not a user's.

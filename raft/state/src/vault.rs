@@ -19,7 +19,7 @@ use crate::rows::oauth::is_oauth;
 use crate::rows::{Credential, Row, VaultRow};
 use crate::users::UserKey;
 
-/// Whose a credential without an owner is, as records say it: nobody has credentials by this name.
+/// The owner that records show for a shared credential. No user has credentials under this name.
 pub const SHARED: &str = "shared";
 
 /// The owner's key, the credential's name, and the owner as spelled.
@@ -29,20 +29,20 @@ fn credential_name(owner: Option<&str>, name: &str) -> CredentialName {
     (owner.map(UserKey::of), name.into(), owner.map(Into::into))
 }
 
-/// All credentials, and what is made from them.
+/// All credentials and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct CredentialTables {
     rows: BTreeMap<CredentialId, Credential>,
     names: BTreeMap<CredentialName, CredentialId>,
-    /// Of those that somebody has set.
+    /// The usage of credentials that were not obtained by OAuth.
     set: Usage,
-    /// Of those that were obtained by OAuth.
+    /// The usage of credentials that were obtained by OAuth.
     oauth: Usage,
-    /// The newest generation of the payload secret. None is ever removed.
+    /// The newest generation of the payload secret. Generations are never removed.
     payload_generation: Option<u32>,
 }
 
-/// How many credentials there are, and the bytes of their sealed values.
+/// A number of credentials, and the total bytes of their encrypted values.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Usage {
     count: usize,
@@ -93,7 +93,8 @@ impl CredentialTables {
         }
     }
 
-    /// The bound that so many more credentials of this name's kind, and bytes, would pass.
+    /// The system limit that `count` more credentials with `bytes` more bytes would exceed, if any.
+    /// `name` selects the kind of credential.
     pub(crate) fn bound(&self, name: &str, count: usize, bytes: usize) -> Option<Bound> {
         let (usage, of_count, of_bytes) = if is_oauth(name) {
             (self.oauth, Bound::TokenRows, Bound::TokenRowsBytes)
@@ -117,7 +118,7 @@ impl CredentialTables {
     }
 }
 
-/// The number of the data key that sealed a value: it stands open before the value.
+/// The number of the data key that encrypted a value, read from the value's plaintext header.
 #[must_use]
 pub fn sealed_by(sealed: &[u8]) -> Option<u32> {
     let number = sealed.get(2..6)?.try_into().ok()?;
@@ -154,8 +155,8 @@ impl State {
         }
     }
 
-    /// Refused where the credential has another version than the value was sealed for, or where
-    /// another data key seals by now: the proposer seals again.
+    /// Fails if the value was encrypted for another version of the credential, or with a data key
+    /// that is no longer the newest. The proposer then encrypts it again.
     pub(crate) fn credential_put(
         &mut self,
         entry: &mut Entry,
@@ -213,7 +214,7 @@ impl State {
         self.recorded_since(entry, first)
     }
 
-    /// How long the sealed value of a credential with this name may be.
+    /// The maximum size of the encrypted value of a credential with this name.
     #[must_use]
     pub fn sealed_bytes_max(&self, name: &str) -> usize {
         if is_oauth(name) && self.version() >= OAUTH_OPTIONS {
@@ -223,7 +224,7 @@ impl State {
         }
     }
 
-    /// Whether a value is within its limits, and sealed by the newest key.
+    /// Checks that a value is within its limits, and is encrypted with the newest data key.
     pub(crate) fn check_sealed(&self, put: &CredentialPut) -> Result<(), CommandResult> {
         check(put, self.sealed_bytes_max(&put.name)).map_err(CommandResult::Rejected)?;
         let newest = self.vault.as_ref().and_then(VaultRow::newest);
@@ -233,7 +234,7 @@ impl State {
         Ok(())
     }
 
-    /// Safe to repeat: what is not there is not removed.
+    /// Safe to repeat: a missing credential gives `NotFound`, and nothing changes.
     pub(crate) fn credential_remove(
         &mut self,
         entry: &mut Entry,
@@ -253,7 +254,7 @@ impl State {
         self.recorded_since(entry, first)
     }
 
-    /// Ends all grants of a person and removes the person's credentials, in this entry.
+    /// Revokes all grants of a user and removes the user's credentials, in this entry.
     fn owner_remove(&mut self, entry: &mut Entry, actor: &str, owner: &str) -> CommandResult {
         if let Err(rejection) = too_large("actor", actor.len(), limits::NAME_BYTES) {
             return CommandResult::Rejected(rejection);
@@ -305,7 +306,8 @@ impl State {
         }
     }
 
-    /// The next data key. There are two at most: the newest seals, and the one before still opens.
+    /// Adds the next data key. There are at most two: the newest encrypts, and the previous one
+    /// still decrypts.
     fn vault_key_put(&mut self, entry: &mut Entry, put: VaultKeyPut) -> CommandResult {
         let texts = [&put.key.wrapped, &put.key.recoverable, &put.recovery];
         let long = texts.into_iter().map(Vec::len).max().unwrap_or_default();
@@ -352,8 +354,8 @@ impl State {
         }
     }
 
-    /// Values sealed by the newest key in place of the one before. Any that has changed meanwhile
-    /// stays as it is.
+    /// Stores values that were re-encrypted with the newest data key. Skips any value that has
+    /// changed meanwhile.
     fn reseal(&mut self, entry: &mut Entry, values: Vec<Resealed>) -> CommandResult {
         if let Err(rejection) = too_large("values", values.len(), limits::RESEALED) {
             return CommandResult::Rejected(rejection);
@@ -385,7 +387,7 @@ impl State {
         }
     }
 
-    /// Removes the data keys before the newest, if nothing is sealed by them any more.
+    /// Removes the older data keys, if no value is encrypted with them any more.
     fn vault_forget(&mut self, entry: &mut Entry) -> CommandResult {
         let Some(newest) = self.vault.as_ref().and_then(VaultRow::newest) else {
             return CommandResult::NotFound;
@@ -408,7 +410,7 @@ impl State {
         }
     }
 
-    /// From here on the recovery key is shown to nobody.
+    /// Marks the recovery key as shown, so that it is never shown again.
     fn recovery_shown(&mut self, entry: &mut Entry, actor: &str) -> CommandResult {
         let old = describe::vault(self.vault.as_ref());
         let Some(vault) = self.vault.as_mut() else {
@@ -442,7 +444,7 @@ impl State {
         entry.touch(Row::Credential(id));
         self.forget_lease(entry, id);
         entry.changed.vault = true;
-        // No digest of the row: it would be one of the value.
+        // Record no digest of the row, because it would be a digest of the secret value.
         let (target, before, after) = (owner.unwrap_or(SHARED), None, None);
         let (old, new) = match self.credentials.get(&id) {
             Some(_) => (revision.saturating_sub(1), revision),

@@ -7,16 +7,14 @@ const MINUTE_US: u64 = 60_000_000;
 const HOUR_US: u64 = 60 * MINUTE_US;
 const DAY_US: u64 = 24 * HOUR_US;
 
-/// A window's edges: `start` belongs to it, `end` to the next.
+/// A window's time range: `start` is inclusive, and `end` is exclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// First microsecond.
     pub start: Micros,
-    /// First microsecond of the next window.
     pub end: Micros,
 }
 
-/// The window of kind `window` that `t` lies in.
+/// The window of this kind that contains `t`.
 #[must_use]
 pub fn span(window: Window, t: Micros) -> Span {
     match window {
@@ -51,7 +49,7 @@ fn month(t: Micros) -> Span {
     }
 }
 
-/// A time as RFC 3339 in UTC, with six decimals. Later times than the log's last are written as it.
+/// Formats a time as RFC 3339 in UTC, with six decimals. The time is capped at `TIME_US_MAX`.
 pub(crate) fn rfc_3339(t: Micros) -> alloc::string::String {
     let t = t.0.min(crate::limits::TIME_US_MAX);
     let Date {

@@ -16,18 +16,19 @@ use crate::rows::{Grant, Policy, VaultRow};
 use crate::vault::sealed_by;
 use crate::{State, ToolState, limits};
 
-/// Rules whose messages one denial repeats.
+/// The maximum number of rule messages that one denial includes.
 const MESSAGES_MAX: usize = 8;
 
-/// What the open rules of a call come to.
+/// The result of evaluating a call's deferred rules.
 enum Clearance {
-    /// It goes on to its limits, by this approved request if it needed one.
+    /// The call proceeds to the quota check. Has the ID of its approval request, if it needed one.
     Cleared(Option<String>),
     Stopped(Box<Ruling>),
 }
 
 impl State {
-    /// The open rules that match now. Each call `earlier` in the same intent counts its 1.
+    /// Returns the deferred rules that match the current label counters. Each `earlier` call of the
+    /// same intent adds 1 to the counters of its labels.
     #[must_use]
     pub fn matching_rules<'r>(
         &self,
@@ -49,7 +50,7 @@ impl State {
             .collect()
     }
 
-    /// Judges each element. `controls` has one entry for each, or none at all.
+    /// Runs the admission checks on each call. `controls` has one entry per call, or is empty.
     pub(super) fn judge_all(
         &self,
         parties: Parties<'_>,
@@ -95,7 +96,7 @@ impl State {
         Ok(all)
     }
 
-    /// Whether the tool stands as it did when the call was decided.
+    /// Whether the tool's pinning state is the same as when the call was evaluated.
     fn is_pinned_so(&self, server: ServerId, grant: &GrantId, element: &Element) -> bool {
         let has_list = |_: &&str| self.inventory(server).first_list_ends.is_some();
         let Some(tool) = element.tool.as_deref().filter(has_list) else {
@@ -131,7 +132,8 @@ impl State {
             ruling.hint = (!first.seen.is_empty()).then_some(DenialHint::Seen);
             return Ok(Clearance::Stopped(ruling));
         }
-        // The proposer's sums were behind, so it has not sent what people would have to see.
+        // The proposer's label counters were out of date, so it did not send the arguments that
+        // approvers need to see.
         let reason = match exact.ok_or(CommandResult::Stale)? {
             ExactCall::InBatch => "batch",
             ExactCall::TooLarge => "too_large",
@@ -165,7 +167,9 @@ impl State {
         Ok(Clearance::Stopped(ruling))
     }
 
-    /// Models reword free text when they repeat a call, and would ask for approval for ever.
+    /// Returns the approver's message, or points to an approval of the same tool with other
+    /// arguments. Models reword free text when they retry, and would otherwise ask for approval
+    /// forever.
     fn hint_for(&self, request: &ApprovalRequest) -> Option<DenialHint> {
         if request.status == ApprovalStatus::Refused {
             let message = request.terms.as_ref()?.message.as_deref()?;
@@ -182,7 +186,8 @@ impl State {
         Some(DenialHint::OtherApproved(newest.id.as_str().into()))
     }
 
-    /// One request for all rules that ask: the most people, the shortest time.
+    /// Drafts one request for all rules that require approval, with the highest number of approvers
+    /// and the shortest lifetime among them.
     fn draft(
         &self,
         grant: &Grant,
@@ -215,7 +220,8 @@ impl State {
         }
     }
 
-    /// The request about exactly this call; none where there is no room for a new one.
+    /// Finds or creates the approval request for exactly this call. Returns `None` if there is no
+    /// room for a new request.
     fn find_or_make(
         &self,
         draft: ApprovalRequest,
@@ -230,7 +236,7 @@ impl State {
                 && (&known.tool, &known.rules) == (&draft.tool, &draft.rules)
                 && (known.terms.is_none() || self.is_current(known))
         });
-        // There are two where the call was made again while its approval was in use.
+        // Two requests match if the call was repeated while its approval was in use.
         let same = same.min_by_key(|known| match known.status {
             ApprovalStatus::Refused => 0,
             ApprovalStatus::Approved => 1,

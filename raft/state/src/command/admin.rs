@@ -11,21 +11,19 @@ use super::{ServerId, Staff, TokenHash};
 /// The hashes of the accepted definitions of each tool.
 pub type ToolHashes = BTreeMap<String, BTreeSet<[u8; 32]>>;
 
-/// New variants go at the end: the order is part of the format.
+/// A change of roles, users, pinned tools or approvals. New variants go at the end: the order is
+/// part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminCommand {
     /// Assigns a role, or changes a user's role.
     RoleAssign {
-        /// Who assigns it.
         actor: String,
-        /// The role.
         role: ScopedRole,
         /// The user's current token; none for a user without a role.
         replaces: Option<TokenHash>,
     },
     /// Sets the role that the SSO rules give a user. An assigned role is left as it is.
     SsoRole {
-        /// The user.
         user: String,
         /// The revision of the rules that were evaluated.
         rules: u64,
@@ -34,7 +32,6 @@ pub enum AdminCommand {
     },
     /// Moves a user's grants, credentials, role, account and counters to another name.
     UserRename {
-        /// Who renames the user.
         actor: String,
         /// The current name.
         from: String,
@@ -43,11 +40,8 @@ pub enum AdminCommand {
     },
     /// Accepts exactly these tool definitions, now or when the server lists them.
     ToolsPin {
-        /// Who accepts them.
         actor: String,
-        /// The server.
         server: ServerId,
-        /// The definitions.
         hashes: ToolHashes,
     },
     /// Approves a call or a change, with a reason.
@@ -61,11 +55,9 @@ pub enum AdminCommand {
     },
     /// Marks a quarantined tool definition as reviewed and rejected. It stays in quarantine.
     ToolReject {
-        /// Who rejects it.
         actor: String,
-        /// The server.
         server: ServerId,
-        /// The definition.
+        /// The hash of the definition.
         hash: [u8; 32],
     },
 }
@@ -84,7 +76,7 @@ pub struct ScopedRole {
 pub struct ChangeSet {
     /// The author.
     pub actor: String,
-    /// One line that says what it does.
+    /// A one-line summary.
     pub title: String,
     /// Set if it applies configuration files.
     pub plan: Option<PlanOrigin>,
@@ -92,10 +84,10 @@ pub struct ChangeSet {
     pub commands: Vec<Vec<u8>>,
 }
 
-/// What a change set was planned from.
+/// The configuration and the files from which a change set was planned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanOrigin {
-    /// [`crate::State::configuration_digest`] at that time. The set applies to no other.
+    /// [`crate::State::configuration_digest`] at planning time. The set is stale if that changes.
     pub basis: [u8; 32],
     /// Where the files came from, such as a git commit; may be empty.
     pub source: String,

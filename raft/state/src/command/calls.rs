@@ -7,37 +7,34 @@ use serde::{Deserialize, Serialize};
 
 use super::{CallId, GrantId, Handle, NotCaptured, PolicyDigest, ServerId};
 
-/// A decided call, or several that stand or fall together.
+/// An evaluated call, or a batch of calls that are admitted or denied together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Intent {
-    /// Under which grant.
     pub grant: GrantId,
-    /// Of which server.
     pub server: ServerId,
-    /// The revisions that it was decided under.
+    /// The grant's revision when the call was evaluated.
     pub grant_revision: u64,
-    /// As `grant_revision`.
+    /// The server's revision when the call was evaluated.
     pub server_revision: u64,
-    /// Digest of the grant's policy; none where it has none.
+    /// The digest of the grant's policy; `None` if the grant has no policy.
     pub policy: Option<PolicyDigest>,
-    /// What the client calls itself; a label, never believed.
+    /// The client's self-reported name. It is recorded, but never trusted.
     pub client: String,
     /// Hash of the upstream session id.
     pub session: Option<[u8; 16]>,
-    /// At most `limits::ELEMENTS`; one but for batches.
+    /// The calls: one, except in a JSON-RPC batch. At most `limits::ELEMENTS`.
     pub elements: Vec<Element>,
 }
 
-/// An intent and where it came from.
+/// An intent with its plaintext arguments, client address and previous input round.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct IntentFrom {
-    /// The intent.
     pub intent: Intent,
     /// At most `limits::CLEAR` for each of its calls; there may be none.
     pub clear: Vec<Clear>,
     /// The address that the client's connection came from.
     pub from: Option<String>,
-    /// The server had asked back, and the call goes on: what `OutcomeAsks` named then.
+    /// The handle from `OutcomeAsks`, if the call resumes one whose server asked for more input.
     pub resumes: Option<Handle>,
 }
 
@@ -69,11 +66,10 @@ pub struct Element {
     pub tool: Option<String>,
     /// Hash of the pinned tool definition.
     pub tool_definition: Option<[u8; 32]>,
-    /// The policy's verdict.
     pub decision: Decision,
     /// Top-level keys of the arguments.
     pub argument_keys: Vec<String>,
-    /// How many are not named above.
+    /// The number of keys that `argument_keys` leaves out.
     pub argument_keys_more: u32,
     /// (path, commitment); empty until commitments are made.
     pub commitments: Vec<(String, [u8; 32])>,
@@ -83,18 +79,16 @@ pub struct Element {
     pub rpc_id: Option<[u8; 32]>,
 }
 
-/// An argument whose value stands in the record.
+/// An argument whose value is recorded as plaintext.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clear {
-    /// Of which call of the intent.
     pub call: CallId,
-    /// Its path.
     pub path: String,
-    /// Its JSON, as it was judged.
+    /// The value as JSON, as the policy evaluated it.
     pub value: String,
 }
 
-/// What the policy said, in rows of the tables that `PolicyPut` brought.
+/// The policy's decision. It refers to rules and limits by their rows in the tables of `PolicyPut`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
     /// Allowed, if all charges can be reserved.
@@ -111,34 +105,33 @@ pub enum Decision {
 pub struct Charge {
     /// Row of the policy's limits.
     pub limit: u32,
-    /// None: the amount could not be read, so the call is denied in this limit's place.
+    /// `None` if the amount could not be read, in which case this limit denies the call.
     pub amount: Option<u64>,
 }
 
 /// Why a policy denies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
-    /// `default: deny` and the tool is not listed. Pointer `/default`.
+    /// `default: deny` and the tool is not listed. Rule `/default`.
     Default,
-    /// Pointer `/hide/<tool>`.
+    /// The policy hides the tool. Rule `/hide/<tool>`.
     Hidden,
-    /// A method other than `tools/call`. Pointer `/methods/deny` or `/default`.
+    /// A method other than `tools/call`. Rule `/methods/deny` or `/default`.
     Method {
-        /// `methods.deny` names it.
+        /// Whether `methods.deny` lists the method.
         listed: bool,
     },
-    /// The grant has no policy. Pointer `/default`, reason `no_policy`.
+    /// The grant has no policy. Rule `/default`, reason `no_policy`.
     NoPolicy,
     /// Row `rule` of the policy's rules.
     Rule {
-        /// The row.
         rule: u32,
-        /// The rule could not judge the arguments.
+        /// The rule could not be evaluated on these arguments.
         indeterminate: bool,
     },
-    /// The tool is held. Rule `/pin/<tool>`.
+    /// The tool is quarantined. Rule `/pin/<tool>`.
     Pin {
-        /// It was accepted with another definition.
+        /// The tool is not new: it was accepted with another definition.
         changed: bool,
     },
     /// The row of a `schema`, for a tool that has no usable one. Reason `no_schema`.
@@ -151,13 +144,11 @@ pub enum Cause {
 /// How an admitted call ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// Which call.
     pub call: CallId,
-    /// How it ended.
     pub status: Status,
-    /// The upstream provably never heard of it: gives the reservations back.
+    /// The call provably never reached the server, so its quota can be refunded.
     pub never_reached: bool,
-    /// Bytes of the reply's body.
+    /// The size of the response body.
     pub bytes: u64,
     /// From admission to the end.
     pub duration_us: u64,
@@ -174,7 +165,7 @@ pub enum Status {
     ToolError,
     /// A JSON-RPC error.
     RpcError,
-    /// No reply within the call deadline.
+    /// No response within the call timeout.
     Timeout,
     /// The connection failed or broke.
     UpstreamDown,
@@ -191,19 +182,17 @@ pub enum Status {
 /// A filtered `tools/list`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct List {
-    /// Whose list.
     pub grant: GrantId,
-    /// The revisions that it was filtered under.
+    /// The grant's revision when the list was filtered.
     pub grant_revision: u64,
-    /// Of which server.
     pub server: ServerId,
-    /// As `grant_revision`.
+    /// The server's revision when the list was filtered.
     pub server_revision: u64,
-    /// Digest of the grant's policy; none where it has none.
+    /// The digest of the grant's policy; `None` if the grant has no policy.
     pub policy: Option<PolicyDigest>,
-    /// Tools that the upstream named.
+    /// The number of tools that the server listed.
     pub offered: u32,
-    /// Tools that the grant was shown.
+    /// The number of tools that the client was shown.
     pub shown: u32,
     /// SHA-256 of the offered list.
     pub offered_hash: [u8; 32],
@@ -211,11 +200,11 @@ pub struct List {
     pub shown_hash: [u8; 32],
 }
 
-/// Counted refusals of one second.
+/// Counts of the requests that were rejected in one second.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Refused {
     /// (grant, reason, count).
     pub grants: Vec<(GrantId, String, u64)>,
-    /// (source, reason, grant if the token named one, count).
+    /// Unauthenticated requests: (source, reason, grant if the token named one, count).
     pub strangers: Vec<(String, String, Option<GrantId>, u64)>,
 }

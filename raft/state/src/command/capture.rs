@@ -11,7 +11,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// Which payloads are captured. Each level includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CaptureLevel {
-    /// Nothing.
     None,
     /// The arguments of calls.
     Arguments,
@@ -20,7 +19,7 @@ pub enum CaptureLevel {
 }
 
 impl CaptureLevel {
-    /// Its name in commands, policies and records.
+    /// The level's name in commands, policies and records.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -50,14 +49,14 @@ pub struct CaptureSetting {
 }
 
 impl CaptureSetting {
-    /// What a cluster has until the setting is first changed.
+    /// A cluster's setting until it is first changed.
     pub const OFF: Self = Self {
         level: CaptureLevel::None,
         limit_bytes: 256 << 10,
         retention_us: 90 * 86_400_000_000,
     };
 
-    /// What a new cluster is given.
+    /// The setting that a new cluster is given.
     pub const NEW_CLUSTER: Self = Self {
         level: CaptureLevel::Arguments,
         ..Self::OFF
@@ -67,23 +66,22 @@ impl CaptureSetting {
 /// A payload that was to be captured.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Captured {
-    /// It is stored with the record.
+    /// The payload is stored with the record.
     Stored(Ciphertext),
-    /// The record says why it is not.
+    /// The payload is not stored, and the record says why.
     Missing(NotCaptured),
 }
 
 /// Why a payload is not stored. Append variants, never reorder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NotCaptured {
-    /// It is over the size limit.
     TooLarge,
     /// The grant has no key for the day: it was erased, or there is no room for it.
     NoKey,
 }
 
 impl NotCaptured {
-    /// Its name in records.
+    /// The reason's name in records.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

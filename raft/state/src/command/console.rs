@@ -8,32 +8,31 @@ use serde::{Deserialize, Serialize};
 use super::{CHANGE_SETS, CONSOLE, ChangeSet, GrantId, Micros, PolicyDigest, PolicyPut, TokenHash};
 use crate::times::micros;
 
-/// New variants go at the end: the order is part of the format.
+/// A command for two-person approval or tickets. New variants go at the end: the order is part of
+/// the format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ConsoleCommand {
-    /// Makes a change, or lets it wait under this id where it needs a second person.
+    /// Applies a change or, if it needs two-person approval, stores it as pending under this ID.
     Propose(String, ProposedChange, ChangeKind),
-    /// A person approves a change that waits, which makes it, or refuses it.
+    /// Approves a pending change, which applies it, or rejects it.
     Decide {
-        /// Who.
+        /// The approver.
         person: String,
-        /// Which change.
+        /// The ID of the pending change.
         request: String,
-        /// Why not; none approves.
+        /// The reason for a rejection; `None` approves.
         refusal: Option<String>,
     },
-    /// Sets who is needed without asking anybody.
+    /// Changes the two-person setting without approval.
     Force {
-        /// Who.
         actor: String,
-        /// The new setting.
         setting: SecondPerson,
-        /// Why the glass is broken; none in a restore.
+        /// The reason for using break-glass; `None` in a restore.
         reason: Option<String>,
     },
-    /// Keeps a ticket.
+    /// Stores a ticket.
     TicketPut(Ticket),
-    /// Uses a ticket up, and perhaps keeps another in its place.
+    /// Uses up a ticket, and optionally stores a new one in the same step.
     TicketUse(TokenHash, Option<Ticket>),
 }
 
@@ -56,11 +55,11 @@ impl ConsoleCommand {
     }
 }
 
-/// Which changes need a second person, from the weakest setting to the strongest.
+/// Which changes need two-person approval, from the weakest setting to the strongest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SecondPerson {
-    /// None.
+    /// No changes.
     #[default]
     Never,
     /// Changes of policies, except those that only make one stricter.
@@ -72,10 +71,9 @@ pub enum SecondPerson {
 }
 
 impl SecondPerson {
-    /// All settings.
     pub const ALL: [Self; 4] = [Self::Never, Self::Loosens, Self::Always, Self::Everything];
 
-    /// The cluster version from which on it can be set.
+    /// The lowest cluster version that supports this setting.
     #[must_use]
     pub const fn version(self) -> u16 {
         match self {
@@ -84,7 +82,7 @@ impl SecondPerson {
         }
     }
 
-    /// The word for it.
+    /// The setting's name in commands and records.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -96,12 +94,12 @@ impl SecondPerson {
     }
 }
 
-/// What may need a second person.
+/// A change that may need two-person approval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ProposedChange {
     /// A policy's next revision.
     Policy(PolicyPut),
-    /// Somebody wants another setting.
+    /// An author, and a new two-person setting.
     Setting(String, SecondPerson),
     /// Any other changes of the state.
     Set(ChangeSet),
@@ -111,7 +109,7 @@ pub enum ProposedChange {
 }
 
 impl ProposedChange {
-    /// Who wants it.
+    /// The change's author.
     #[must_use]
     pub fn actor(&self) -> &str {
         match self {
@@ -121,7 +119,7 @@ impl ProposedChange {
         }
     }
 
-    /// The revision, if it is of a policy.
+    /// The new revision, if this is a policy change.
     #[must_use]
     pub fn policy(&self) -> Option<&PolicyPut> {
         match self {
@@ -130,7 +128,7 @@ impl ProposedChange {
         }
     }
 
-    /// One line that says what is to change.
+    /// A one-line summary.
     #[must_use]
     pub fn title(&self) -> String {
         match self {
@@ -142,37 +140,36 @@ impl ProposedChange {
     }
 }
 
-/// What the proposing node knows that decides whether a policy's change waits.
+/// The proposing node's classification of a policy change, which decides whether the change needs
+/// approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeKind {
-    /// It waits under every setting: its author may only propose.
+    /// Needs approval under every setting, because its author may only propose.
     Proposal,
-    /// It waits unless the setting is `never`.
+    /// Needs approval unless the setting is `never`.
     Change,
-    /// It is stricter than the policy of this digest.
+    /// The new policy is stricter than the policy with this digest.
     Tightening(PolicyDigest),
 }
 
-/// What a one-time code or the cookie of "My access" is good for.
+/// A one-time code, or the session cookie of the "My access" page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {
-    /// Of the secret and its purpose.
+    /// The hash of the secret and its purpose.
     pub hash: TokenHash,
-    /// Whose it is.
     pub holder: TicketHolder,
-    /// When it ends. It is kept a week longer, so that a refusal can say why.
+    /// When the ticket expires. It is retained a week longer, so that an error can give the reason.
     #[serde(with = "micros")]
     pub until: Micros,
-    /// It is used up.
     pub is_used: bool,
 }
 
-/// Whose a ticket is.
+/// The user or grant to which a ticket was issued.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TicketHolder {
-    /// A person whom the company's provider has confirmed.
+    /// A user whom the identity provider has authenticated.
     Person(String),
-    /// Whoever got the link for this grant.
+    /// Anyone who has the link for this grant.
     Grant(GrantId),
     /// A user who has run `tollbook login`. It lasts no longer than their role has this token.
     Role(String, TokenHash),

@@ -4,11 +4,12 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-/// Which records of the log may be gone, and what stands for them where a node joins later.
+/// How far the audit log may be pruned, with the Merkle tree hashes that replace the pruned records
+/// for a node that joins later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pruned {
-    /// Index of the first record that stays.
+    /// The index of the first retained record.
     pub before: u64,
-    /// Hashes of the tile that each level of the tree is filling there.
+    /// For each level of the tree, the hashes of its partial tile at that index.
     pub edge: Vec<Vec<[u8; 32]>>,
 }

@@ -8,30 +8,25 @@ use serde::{Deserialize, Serialize};
 use super::{Micros, Pruned};
 use crate::times::{micros, micros_option};
 
-/// New variants go at the end: the order is part of the format.
+/// A change of destinations, retention or legal holds. New variants go at the end: the order is
+/// part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExportCommand {
     /// Adds a destination, or changes one and keeps its position. Safe to repeat.
     DestinationPut {
-        /// The administrator.
         actor: String,
-        /// The destination's name.
         name: String,
-        /// Its settings.
         settings: DestinationSettings,
         /// A new export leaves out the records that exist already.
         skips_existing: bool,
     },
     /// Removes a destination.
     DestinationRemove {
-        /// The administrator.
         actor: String,
-        /// The destination's name.
         name: String,
     },
-    /// Notes what a destination has received. It writes no record, which would need sending too.
+    /// Advances a destination's position. It writes no record, because that would need sending too.
     Delivered {
-        /// The destination's name.
         name: String,
         /// The revision whose settings were used.
         revision: u64,
@@ -40,23 +35,18 @@ pub enum ExportCommand {
     },
     /// Sets how long audit records are retained. Safe to repeat.
     RetentionPut {
-        /// The administrator.
         actor: String,
         /// None retains them until an administrator prunes them.
         retention_us: Option<u64>,
     },
     /// Places a legal hold, or replaces the one of that name.
     HoldPut {
-        /// The administrator.
         actor: String,
-        /// The hold.
         hold: LegalHold,
     },
     /// Releases a legal hold.
     HoldRemove {
-        /// The administrator.
         actor: String,
-        /// The hold's name.
         name: String,
     },
     /// Prunes records that are past the retention period. The leader proposes it.
@@ -69,7 +59,6 @@ pub enum ExportCommand {
     },
     /// Prunes records although an export has not received them.
     PruneUnexported {
-        /// The administrator.
         actor: String,
         /// The records to delete.
         pruned: Pruned,
@@ -84,7 +73,6 @@ pub enum ExportCommand {
 /// Where the cluster sends audit events, notifications or checkpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DestinationSettings {
-    /// What is sent, and by which protocol.
     pub kind: DestinationKind,
     /// The receiver's address. A file has none, and a chat webhook has it in its credential.
     pub url: Option<String>,
@@ -102,7 +90,7 @@ pub struct DestinationSettings {
     pub key: Option<String>,
 }
 
-/// How far a destination has been served.
+/// How far delivery to a destination has progressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliveryPosition {
     /// For an export, the index of the next record to send. For a webhook, the time up to which
@@ -116,7 +104,7 @@ pub struct DeliveryPosition {
 /// Stops pruning, payload expiry and erasure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LegalHold {
-    /// Its name, such as a case number.
+    /// The hold's name, such as a case number.
     pub name: String,
     /// The user, and each name that the user was given later. Empty for all users.
     pub users: Vec<String>,
@@ -126,7 +114,6 @@ pub struct LegalHold {
     /// The end of the period, if it has one.
     #[serde(with = "micros_option")]
     pub until: Option<Micros>,
-    /// Why it was placed.
     pub reason: String,
 }
 
@@ -140,10 +127,9 @@ macro_rules! named_enum {
         }
 
         impl $name {
-            /// All variants.
             pub const ALL: [Self; [$($word),*].len()] = [$(Self::$variant),*];
 
-            /// Its name in commands, files and records.
+            /// The variant's name in commands, files and records.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -207,13 +193,13 @@ named_enum! {
 }
 
 impl DestinationKind {
-    /// Whether it gets audit events.
+    /// Whether the destination receives audit events.
     #[must_use]
     pub const fn is_export(self) -> bool {
         matches!(self, Self::File | Self::Syslog | Self::Splunk | Self::Http)
     }
 
-    /// Whether it gets notifications.
+    /// Whether the destination receives notifications.
     #[must_use]
     pub const fn is_webhook(self) -> bool {
         matches!(self, Self::Webhook | Self::Slack | Self::Teams)

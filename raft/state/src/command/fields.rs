@@ -24,7 +24,7 @@ pub enum IntentField {
     Payload(CallId, Captured),
     /// The decision of the shadow policy on one call. At most one for each.
     Shadow(ShadowRuling),
-    /// How the sender was proven, and who signs its receipt.
+    /// How the sender was authenticated, and which key signs the call's receipt.
     Sender(Box<SenderEvidence>),
 }
 
@@ -33,13 +33,13 @@ pub enum IntentField {
 pub enum OutcomeField {
     /// What caused the outcome, in a word.
     Cause(String),
-    /// The server asked for input, and the client names this to continue the call.
+    /// The server asked for input. The client resumes the call with this handle.
     Asks(Handle),
     /// The name and version of each credential that was sent.
     Credentials(Vec<(String, u64)>),
-    /// What the policy made of the result.
+    /// The result of response filtering and labelling.
     Inspected(Inspected),
-    /// The result.
+    /// The captured response.
     Payload(Captured),
 }
 

@@ -6,30 +6,25 @@ use serde::{Deserialize, Serialize};
 
 use super::{GrantId, Micros, ServerId, TokenHash};
 
-/// Makes or changes a grant.
+/// Creates or updates a grant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GrantPut {
-    /// Who: the public id of the admin token.
     pub actor: String,
-    /// Which grant.
     pub grant: GrantId,
-    /// What people call it.
+    /// The grant's name.
     pub label: String,
-    /// The person it belongs to.
+    /// The user to whom the grant belongs.
     pub owner: Option<String>,
-    /// The one server it is for.
     pub server: ServerId,
-    /// Name of a policy; none denies all.
+    /// The name of a policy; `None` denies all calls.
     pub policy: Option<String>,
-    /// Hash of its token.
     pub token: TokenHash,
-    /// Not valid before this.
     #[serde(with = "crate::times::micros_option")]
     pub not_before: Option<Micros>,
-    /// Not valid from this on.
+    /// The grant is invalid from this time on.
     #[serde(with = "crate::times::micros_option")]
     pub expires: Option<Micros>,
-    /// The revision that the change was made on, 0 for a new grant.
+    /// The expected current revision; 0 for a new grant.
     pub expected: u64,
 }
 
@@ -37,16 +32,14 @@ pub struct GrantPut {
 /// nothing.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GrantRotate {
-    /// Who: the public id of the admin token.
     pub actor: String,
-    /// Which grant.
     pub grant: GrantId,
     /// Hash of the new token.
     pub token: TokenHash,
-    /// The former token is valid before this, by the log's time; a time that is past ends it at
-    /// once. At most `limits::TOKEN_OVERLAP_US` ahead.
+    /// When the former token expires, in replicated time. A past time invalidates it at once. At
+    /// most `limits::TOKEN_OVERLAP_US` ahead.
     #[serde(with = "crate::times::micros")]
     pub overlap_until: Micros,
-    /// The revision that it was decided on; none: whatever it is.
+    /// The expected current revision; `None` skips the check.
     pub expected: Option<u64>,
 }

@@ -4,7 +4,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Public handle of a grant: the 12 base62 characters of its token.
+/// A grant's public ID: the 12 base62 characters in its token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GrantId(pub [u8; 12]);
 
@@ -13,7 +13,7 @@ pub struct GrantId(pub [u8; 12]);
 pub struct ServerId(pub [u8; 16]);
 
 impl ServerId {
-    /// What a grant has in place of a server if all its servers are in its parts.
+    /// The placeholder server of a grant whose servers are all in its parts.
     pub const ALL: Self = Self([u8::MAX; 16]);
 }
 
@@ -21,13 +21,14 @@ impl ServerId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CallId(pub [u8; 16]);
 
-/// What a server gave a client to hand back, as a hash: a task's id, the state of a request that
-/// wanted input. Servers know one client, the gate; whose it is, only the gate can tell.
+/// The hash of a value that a server issues and a client sends back later: a task ID, or the state
+/// of a request for input. Servers see the gateway as one client, so only the gateway can tell
+/// which grant owns the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Handle(pub [u8; 16]);
 
-/// Key by which the arguments of one grant's calls of one day are committed to. Who has it can try
-/// out what they were.
+/// The key for the argument commitments of one grant and day. Anyone who has it can test guesses of
+/// the arguments.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DayKey(pub [u8; 32]);
 

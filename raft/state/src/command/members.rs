@@ -7,50 +7,46 @@ use serde::{Deserialize, Serialize};
 
 use super::{JoinTokenId, Micros, TokenHash};
 
-/// First command of a cluster. A second one is refused.
+/// The first command of a cluster. A second one is rejected.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Genesis {
-    /// C2SP origin line.
+    /// The log ID: the origin line of C2SP checkpoints.
     pub origin: String,
     /// C2SP verifier key of the log.
     pub log_key: String,
     /// (node, C2SP verifier key of its cosigning key).
     pub members: Vec<(u32, String)>,
-    /// Version of the program.
+    /// The binary's version.
     pub software: String,
-    /// Body of the last note of the log that this one continues.
+    /// The body of the last checkpoint of the audit log that this one continues.
     pub prior: Option<String>,
 }
 
-/// A token that one node may join with, once.
+/// Creates a single-use token with which a node can join.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct JoinTokenPut {
-    /// Who: the public id of the admin token.
     pub actor: String,
-    /// Public id of the token.
     pub id: JoinTokenId,
-    /// Hash of the token.
     pub hash: TokenHash,
-    /// Not valid from this on, by the log's time. At most `limits::JOIN_TOKEN_US` ahead.
+    /// In replicated time. At most `limits::JOIN_TOKEN_US` ahead.
     #[serde(with = "crate::times::micros")]
     pub expires: Micros,
 }
 
-/// What a node says of itself to join.
+/// A node's request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Join {
-    /// Public id of its token.
+    /// The public ID of the join token.
     pub id: JoinTokenId,
-    /// Hash of its token.
+    /// The hash of the join token.
     pub hash: TokenHash,
-    /// What people call it; no two members share one.
+    /// The node's name, which is unique among members.
     pub name: String,
-    /// Where its peers reach it.
     pub peer_address: String,
-    /// Where clients reach it.
+    /// The address at which clients reach the node.
     pub data_address: String,
-    /// C2SP verifier key of its cosigning key; no two members share one.
+    /// The C2SP verifier key of the node's cosigning key, which is unique among members.
     pub verifier_key: String,
-    /// What its certificate is known by.
+    /// The public key of the node's certificate.
     pub certificate: [u8; 32],
 }

@@ -12,20 +12,19 @@ use serde::{Deserialize, Serialize};
 use super::{CredentialId, CredentialPut, GrantId, Micros, ServerId, TokenHash};
 use crate::times::micros;
 
-/// Public handle of a sign-in: the 12 base62 characters of its tokens.
+/// A sign-in's public ID: the 12 base62 characters in its tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SignInId(pub [u8; 12]);
 
 /// The sign-in that a call was made under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedIn {
-    /// Which one.
     pub id: SignInId,
-    /// Revision of the rules under which the call's token was issued.
+    /// The revision of the SSO rules under which the call's token was issued.
     pub rules: u64,
 }
 
-/// An account at the company's provider.
+/// An account at the identity provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subject {
     /// The claim `iss`.
@@ -34,42 +33,41 @@ pub struct Subject {
     pub id: String,
 }
 
-/// Somebody who has signed in, or who was removed.
+/// A user who has signed in with SSO, or who was removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Person {
     /// The name that grants and credentials have as their owner.
     pub owner: String,
     /// The account that the first sign-in bound the name to.
     pub subject: Option<Subject>,
-    /// As the provider last named them.
+    /// The groups that the identity provider last reported.
     pub groups: Vec<String>,
     /// When the provider last confirmed the account.
     #[serde(with = "micros")]
     pub confirmed: Micros,
-    /// The one grant for each server. One that was revoked stays here, and bars a new one.
+    /// The user's grant for each server. A revoked grant stays here, and blocks a new one.
     pub grants: BTreeMap<ServerId, GrantId>,
-    /// An administrator has removed the person.
+    /// An administrator has removed the user.
     pub removed: bool,
 }
 
-/// An authorization code that waits for its client.
+/// An authorization code that its client has yet to redeem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuthorizationCode {
-    /// The sign-in that it becomes.
+    /// The ID of the sign-in that redeeming the code creates.
     pub id: SignInId,
     /// Hash of the code together with its client and its PKCE challenge.
     pub proof: TokenHash,
-    /// Hash of the address that it was sent to.
+    /// The hash of the redirect URI.
     pub redirect: [u8; 32],
     /// Hash of the client's id.
     pub client: [u8; 32],
-    /// What the client calls itself; a label, never believed.
+    /// The client's self-reported name, which is never trusted.
     pub client_name: String,
-    /// Who has signed in.
+    /// The user who has signed in.
     pub owner: String,
-    /// For which server.
     pub server: ServerId,
-    /// Not valid from this on.
+    /// When the code expires.
     #[serde(with = "micros")]
     pub until: Micros,
 }
@@ -81,24 +79,23 @@ pub struct TokenPair {
     pub access: TokenHash,
     /// Hash of the refresh token.
     pub refresh: TokenHash,
-    /// When they were issued.
     #[serde(with = "micros")]
     pub issued: Micros,
-    /// The access token is not valid from this on.
+    /// When the access token expires.
     #[serde(with = "micros")]
     pub until: Micros,
-    /// Revision of the rules that were applied. The access token ends with them.
+    /// The revision of the SSO rules that were applied. Any other revision invalidates the access
+    /// token.
     pub rules: u64,
 }
 
-/// What a sign-in is given when it begins, and at each refresh.
+/// The policy, tokens and expiry that a sign-in gets at its start and at each refresh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// The policy that the rules name for the person.
+    /// The policy that the SSO rules assign to the user.
     pub policy: String,
-    /// The new tokens.
     pub tokens: TokenPair,
-    /// When the sign-in ends, unless it is refreshed before.
+    /// When the sign-in expires, unless it is refreshed first.
     #[serde(with = "micros")]
     pub ends: Micros,
 }
@@ -110,146 +107,126 @@ pub enum SignInEnd {
     Asked,
     /// The provider no longer confirms the account.
     Closed,
-    /// No rule admits the person any more.
+    /// No SSO rule admits the user any more.
     Denied,
-    /// Its time is over, or a newer one needed its place.
+    /// The sign-in expired, or was evicted to make room for a newer one.
     Expired,
-    /// Its code or an old refresh token was used again, so there is a second copy.
+    /// The code or an old refresh token was used again, so a second copy exists.
     Reused,
 }
 
-/// How the gate signs in at a server.
+/// The upstream OAuth configuration of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Connector {
-    /// Which server.
     pub server: ServerId,
-    /// Random. Tokens stay for as long as it does: another issuer or client has another.
+    /// Random, and replaced when the issuer or client changes. Stored tokens are retained only
+    /// while it stays the same.
     pub id: [u8; 16],
-    /// Each person has tokens of their own.
+    /// Each user has their own tokens.
     pub each_owner: bool,
-    /// The server's address, for which alone the tokens are.
+    /// The server's URL. The tokens are only for this URL.
     pub url: String,
     /// Issuer, client and scopes, as JSON that the state does not read. It holds no secret.
     pub settings: String,
 }
 
-/// One value of a credential.
+/// Identifies one version of a credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CredentialVersion {
-    /// Which credential.
     pub id: CredentialId,
-    /// Which of its values.
     pub version: u64,
 }
 
-/// The provider has confirmed a person in the browser.
+/// A user whom the identity provider has authenticated in the browser.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersonPut {
-    /// The account.
     pub subject: Subject,
-    /// The groups that it is in.
     pub groups: Vec<String>,
-    /// The provider's tokens. Their owner is the person.
+    /// The identity provider's tokens. Their `owner` is the user's name.
     pub tokens: CredentialPut,
-    /// For the client that waits, if one does.
+    /// The authorization code for a waiting client, if there is one.
     pub code: Option<AuthorizationCode>,
 }
 
-/// What changes sign-ins and connections. Append variants, never reorder.
+/// A change of SSO sign-ins or upstream OAuth connections. Append variants, never reorder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OAuthCommand {
-    /// Puts the rules of signing in in force. The same text again changes nothing.
+    /// Applies new SSO rules. The same text again changes nothing.
     RulesPut {
-        /// Who: the public id of the admin token.
         actor: String,
         /// The document, which the state does not read.
         text: String,
     },
-    /// Stores a person who has signed in.
+    /// Stores a user who has signed in.
     PersonPut(PersonPut),
-    /// Takes over a person from the log that this one continues.
+    /// Restores a user from the cluster whose audit log this one continues.
     PersonRestore(Person),
-    /// Lets a person sign in again who was removed, or whose grant was revoked.
+    /// Lets a user sign in again after their removal, or after the revocation of their grant.
     OwnerAllow {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// The person.
         owner: String,
     },
-    /// Stores a code for a person who is known.
+    /// Stores an authorization code for a known user.
     CodePut(AuthorizationCode),
-    /// Uses a code up, makes or updates the grant, and begins the sign-in.
+    /// Uses up an authorization code, creates or updates the grant, and starts the sign-in.
     Redeem {
-        /// Which code.
         id: SignInId,
-        /// What the code must have as its proof.
+        /// Must equal [`AuthorizationCode::proof`].
         proof: TokenHash,
-        /// The id of the grant, if there is none yet.
+        /// The ID for the grant, if the user has none yet.
         grant: GrantId,
-        /// What it is given.
         terms: Terms,
     },
     /// Gives a sign-in new tokens.
     Refresh {
-        /// Which one.
         id: SignInId,
         /// Hash of the refresh token, which must be the newest.
         presented: TokenHash,
-        /// What it is given.
         terms: Terms,
     },
     /// Ends a sign-in.
     End {
-        /// Who: the public id of the admin token, or `tollbook`.
+        /// The administrator, or `tollbook`.
         actor: String,
-        /// Which one.
         id: SignInId,
-        /// Why.
         why: SignInEnd,
     },
-    /// Connects a server, in place of how it was connected.
+    /// Sets up upstream OAuth for a server, replacing any earlier connector.
     ConnectorPut {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// How.
         connector: Connector,
-        /// The client's secret and everybody's tokens, where there are any; all are new.
+        /// The client secret and the shared tokens, if there are any. All are new credentials.
         credentials: Vec<CredentialPut>,
     },
     /// Removes a server's connector with all its tokens.
     ConnectorRemove {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// Which server.
         server: ServerId,
     },
-    /// Stores a person's own tokens for a server.
+    /// Stores a user's own tokens for a server.
     Connect {
-        /// Which server.
         server: ServerId,
-        /// The id of the connector by which they were obtained.
+        /// The ID of the connector through which the tokens were obtained.
         connector: [u8; 16],
-        /// The tokens.
         tokens: CredentialPut,
     },
     /// Asks for the sole right to renew these tokens, for `limits::LEASE_US`.
     Lease(CredentialVersion),
-    /// Stores renewed tokens, if the ones before still stand.
+    /// Stores renewed tokens, unless the credential has changed meanwhile.
     Renewed {
-        /// The tokens.
         tokens: CredentialPut,
         /// The owner's groups, where the provider has confirmed the account.
         groups: Option<Vec<String>>,
     },
-    /// A renewal has failed: nobody tries again for a while.
+    /// Reports a failed renewal. No node retries until a backoff has passed.
     RenewalFailed {
-        /// Of which tokens.
+        /// The tokens whose renewal failed.
         of: CredentialVersion,
-        /// The number of the lease, as its result gave it.
+        /// The lease number from the result of `Lease`.
         lease: u64,
-        /// The issuer may still be at work on the request, so the lease runs to its end.
+        /// The issuer may still be processing the request, so the lease is not cut short.
         unanswered: bool,
     },
-    /// The issuer takes these tokens no more.
+    /// The issuer no longer accepts these tokens.
     SignedOut(CredentialVersion),
 }

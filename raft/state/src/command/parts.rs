@@ -7,29 +7,24 @@ use serde::{Deserialize, Serialize};
 
 use super::{GrantId, ServerId};
 
-/// New variants go at the end: the order is part of the format.
+/// A change of a grant's servers. New variants go at the end: the order is part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartCommand {
     /// Adds a server to a grant that has a token.
     Add {
-        /// Who adds it.
         actor: String,
-        /// The grant.
         grant: GrantId,
         /// The grant's owner, who may not approve this change.
         owner: Option<String>,
         /// The server and its policy. With the grant's own ID, only the prefix is set.
         part: NewPart,
-        /// What the names of the server's tools begin with.
+        /// The prefix of the server's tool names.
         prefix: String,
     },
     /// Removes a server from a grant that has a token.
     Remove {
-        /// Who removes it.
         actor: String,
-        /// The grant.
         grant: GrantId,
-        /// The server.
         server: ServerId,
     },
     /// Sets the servers of a user's SSO grant for all servers, and creates the grants that are
@@ -41,7 +36,7 @@ pub enum PartCommand {
         rules: u64,
         /// The ID of the grant for all servers, if the user has none yet.
         grant: GrantId,
-        /// What the rules allow.
+        /// The servers and policies that the rules allow.
         parts: Vec<NewPart>,
     },
 }
@@ -49,9 +44,8 @@ pub enum PartCommand {
 /// One server of a grant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewPart {
-    /// The ID of the grant that stands for it, if there is none yet.
+    /// The ID for the part, if it does not exist yet.
     pub id: GrantId,
-    /// The server.
     pub server: ServerId,
     /// The policy's name; none denies all.
     pub policy: Option<String>,

@@ -10,26 +10,25 @@ use super::PolicyDigest;
 /// A new revision of a policy. The same digest again changes nothing.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PolicyPut {
-    /// Who: the public id of the admin token.
     pub actor: String,
-    /// What grants point at.
+    /// The name by which grants refer to the policy.
     pub name: String,
     /// Digest of the canonical form. The tables below are a function of that form.
     pub digest: PolicyDigest,
     /// The document as it was applied.
     pub text: String,
-    /// What denials name.
+    /// Denials refer to these by index.
     pub rules: Vec<RuleRow>,
-    /// What charges name.
+    /// Charges refer to these by index.
     pub limits: Vec<LimitRow>,
-    /// The revision that it was written on, 0 for a new one; none: whatever it is.
+    /// The expected current revision, 0 for a new policy; `None` skips the check.
     pub expected: Option<u64>,
 }
 
-/// One condition's place in the policy, which a denial names by row.
+/// The location of one condition in a policy. A denial refers to it by row number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleRow {
-    /// The pointer that people read.
+    /// The rule's human-readable path.
     pub rule: String,
     /// RFC 6901 pointer.
     pub pointer: String,
@@ -37,39 +36,33 @@ pub struct RuleRow {
     pub message: Option<String>,
 }
 
-/// One limit as plain data: all that the state knows of a policy.
+/// One rate limit or quota as plain data, which is all that the state needs to enforce it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitRow {
-    /// The pointer that people read.
+    /// The limit's human-readable path.
     pub rule: String,
     /// RFC 6901 pointer.
     pub pointer: String,
     /// The policy's `on_deny`.
     pub message: Option<String>,
-    /// What is counted.
+    /// The counter's name.
     pub counter: String,
-    /// Over which time.
     pub window: Window,
-    /// Over whose calls.
     pub scope: Scope,
-    /// No sum goes over it. At most 2^53 - 1.
+    /// The highest value that the counter may reach. At most 2^53 - 1.
     pub max: u64,
 }
 
-/// Calendar-aligned, UTC.
+/// The period of a quota, aligned to the calendar in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Window {
-    /// 60 seconds.
     Minute,
-    /// 60 minutes.
     Hour,
-    /// From midnight to midnight.
     Day,
-    /// From its first midnight to the next one's.
     Month,
 }
 
-/// Whose calls share a counter.
+/// Which calls share a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Scope {
     /// One grant.
@@ -78,6 +71,6 @@ pub enum Scope {
     Policy,
     /// All grants of one server.
     Server,
-    /// All grants of one person; a grant without owner is its own.
+    /// All grants of one user. A grant without an owner is counted by itself.
     Owner,
 }

@@ -6,23 +6,21 @@ use serde::{Deserialize, Serialize};
 
 use super::{GrantId, Micros, Scope, ServerId, Window};
 
-/// Whose calls a counter counts.
+/// The grant, policy, server or user whose calls a counter counts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Account {
-    /// One grant.
     Grant(GrantId),
     /// A policy by its name, so that an edit resets nothing.
     Policy(String),
-    /// One server.
     Server(ServerId),
-    /// A person across their grants.
+    /// A user, across all their grants.
     Owner(String),
-    /// A grant without owner, as its own owner: no person's name can be spelt like it.
+    /// A grant without an owner, in the owner scope. A separate variant cannot collide with a
+    /// user's name.
     Ownerless(GrantId),
 }
 
 impl Account {
-    /// The scope that it is an account of.
     #[must_use]
     pub fn scope(&self) -> Scope {
         match self {
@@ -34,7 +32,8 @@ impl Account {
     }
 }
 
-/// Which counter, in which window. Ordered by the window's end, so that the past stands first.
+/// Identifies a counter in one window. Ordered by the window's end, so that expired counters come
+/// first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CounterKey {
     /// First microsecond after the window.
@@ -43,18 +42,15 @@ pub struct CounterKey {
     /// First microsecond of the window.
     #[serde(with = "crate::times::micros")]
     pub start: Micros,
-    /// Kind of window.
     pub window: Window,
-    /// Whose calls it counts.
     pub account: Account,
-    /// Name that limits give it.
+    /// The counter's name in the policy's limits.
     pub counter: String,
 }
 
-/// A counter and what is reserved and spent of it.
+/// A counter and its used amount, which includes reservations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counter {
-    /// Which one.
     pub key: CounterKey,
     /// Never above the `max` that it was charged under.
     pub used: u64,

@@ -12,16 +12,15 @@ use super::{GrantId, Micros, SignInId, Terms, TokenHash};
 
 const SIGNING_PREFIX: &str = "signing:";
 
-/// New variants go at the end: the order is part of the format.
+/// A command about sender-constrained tokens. New variants go at the end: the order is part of the
+/// format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SenderCommand {
     /// Replaces the binding of a grant that has a token. Safe to repeat.
     Bind {
-        /// Who binds it.
         actor: String,
-        /// The grant.
         grant: GrantId,
-        /// An empty one lets the token work from anywhere.
+        /// An empty binding lets the token work from anywhere.
         binding: SenderBinding,
     },
     /// As [`super::OAuthCommand::Redeem`], for a sign-in whose tokens work only with this key.
@@ -30,7 +29,7 @@ pub enum SenderCommand {
         key: String,
         /// The authorization code.
         id: SignInId,
-        /// What the code must have as its proof.
+        /// Must equal [`super::AuthorizationCode::proof`].
         proof: TokenHash,
         /// The ID of the grant, if there is none yet.
         grant: GrantId,
@@ -53,10 +52,10 @@ pub struct SenderBinding {
 /// Identifies a proof of possession (RFC 9449). Both fields follow from its signed content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct UsedProof {
-    /// When it expires, and can be forgotten.
+    /// When the proof expires, and can be garbage-collected.
     #[serde(with = "crate::times::micros")]
     pub until: Micros,
-    /// A hash of its key and its ID.
+    /// A hash of the proof's key and ID.
     pub hash: [u8; 16],
 }
 
@@ -74,7 +73,7 @@ pub struct SenderEvidence {
 }
 
 impl SenderBinding {
-    /// Whether it has no condition.
+    /// Whether no condition is set.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.certificate.is_none() && self.networks.is_empty()
@@ -110,7 +109,7 @@ pub fn signing_key_name(from: Micros) -> String {
     format!("{SIGNING_PREFIX}{:020}", from.0)
 }
 
-/// From when the key in a credential of this name signs.
+/// The time from which the key in the credential of this name signs.
 pub(crate) fn signing_start(name: &str) -> Option<Micros> {
     name.strip_prefix(SIGNING_PREFIX)?.parse().ok().map(Micros)
 }

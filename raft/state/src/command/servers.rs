@@ -8,19 +8,15 @@ use smol_str::SmolStr;
 
 use super::{ENDPOINTS, LASTING, PROGRAMS, SENDERS, SERVER_OPTIONS, ServerId};
 
-/// Makes or changes a server. `expected` guards against lost updates: the revision that the
-/// change was made on, 0 for a new one.
+/// Creates or updates a server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ServerPut {
-    /// Who: the public id of the admin token.
     pub actor: String,
-    /// Which server.
     pub server: ServerId,
-    /// What people call it; no two servers share one.
+    /// Unique among servers.
     pub name: String,
-    /// How it is reached.
     pub upstream: Upstream,
-    /// The revision that the change was made on.
+    /// The expected current revision, which guards against lost updates; 0 for a new server.
     pub expected: u64,
 }
 
@@ -29,55 +25,49 @@ pub struct ServerPut {
 pub enum Upstream {
     /// Streamable HTTP.
     Http {
-        /// Its address.
         url: String,
         /// (header name, reference such as `file:PATH` or `env:VAR`); never a secret itself.
         headers: Vec<(String, String)>,
     },
-    /// A program that each node runs itself, and speaks with over its stdin and stdout.
+    /// A stdio server, which each node runs as a child process.
     Program {
-        /// The program and its arguments. No shell reads them.
+        /// The executable and its arguments. No shell interprets them.
         command: Vec<String>,
         /// (environment variable, reference); never a secret itself.
         environment: Vec<(String, String)>,
-        /// Folders that it may write to, beside its own.
+        /// Directories that the server may write to, in addition to its own.
         writes: Vec<String>,
     },
-    /// As `Http`, with more to say of it.
+    /// Like `Http`, with a transport and allowed networks.
     Endpoint {
-        /// Its address.
         url: String,
-        /// As above.
+        /// As in `Http`.
         headers: Vec<(String, String)>,
-        /// How messages travel.
         transport: Transport,
-        /// Networks that its address must be in, as `10.0.0.0/8`; none: it may be anywhere.
+        /// The networks that the server's address must be in, such as `10.0.0.0/8`; empty for any.
         networks: Vec<String>,
     },
-    /// As `Endpoint`, and headers of the clients' go along.
+    /// Like `Endpoint`, and forwards some of the client's headers.
     Passing {
-        /// Its address.
         url: String,
-        /// As above.
+        /// As in `Http`.
         headers: Vec<(String, String)>,
-        /// How messages travel.
         transport: Transport,
-        /// As above.
+        /// As in `Endpoint`.
         networks: Vec<String>,
-        /// Names of the clients' headers that it gets too.
+        /// The names of the client headers to forward.
         passed: Vec<String>,
     },
-    /// As `Passing`, with options. A new setting is a new [`ServerOption`], not a new variant here.
+    /// Like `Passing`, with options. A new setting is a new [`ServerOption`], not a new variant
+    /// here.
     Extended {
-        /// Its address.
         url: String,
-        /// As above.
+        /// As in `Http`.
         headers: Vec<(String, String)>,
-        /// How messages travel.
         transport: Transport,
-        /// As above.
+        /// As in `Endpoint`.
         networks: Vec<String>,
-        /// As above.
+        /// As in `Passing`.
         passed: Vec<String>,
         /// At most one of each kind.
         options: Vec<ServerOption>,
@@ -97,7 +87,7 @@ pub enum ServerOption {
 }
 
 impl Upstream {
-    /// The cluster version from which all members can read it.
+    /// The lowest cluster version in which all members can decode this definition.
     #[must_use]
     pub fn version(&self) -> u16 {
         match self {
@@ -114,7 +104,7 @@ impl Upstream {
         }
     }
 
-    /// The headers that every request to it has, each with the reference to its value.
+    /// The headers to add to every request, each with the reference to its value.
     #[must_use]
     pub fn headers(&self) -> &[(String, String)] {
         match self {
@@ -126,7 +116,7 @@ impl Upstream {
         }
     }
 
-    /// How messages travel to its URL.
+    /// The HTTP transport; `Streamable` for variants that have no such setting.
     #[must_use]
     pub const fn transport(&self) -> Transport {
         match self {
@@ -137,7 +127,7 @@ impl Upstream {
         }
     }
 
-    /// The networks that its address must be in; empty: any.
+    /// The networks that the server's address must be in; empty for any.
     #[must_use]
     pub fn networks(&self) -> &[String] {
         match self {
@@ -148,7 +138,6 @@ impl Upstream {
         }
     }
 
-    /// Its options.
     #[must_use]
     pub fn options(&self) -> &[ServerOption] {
         if let Self::Extended { options, .. } = self {
@@ -158,7 +147,7 @@ impl Upstream {
         }
     }
 
-    /// The PEM certificates of its private CA.
+    /// The PEM certificates of the server's private CA.
     #[must_use]
     pub fn ca(&self) -> Option<&str> {
         self.options().iter().find_map(|option| match option {
@@ -167,13 +156,13 @@ impl Upstream {
         })
     }
 
-    /// Whether each request to it carries a signed assertion.
+    /// Whether each request to the server carries a signed assertion.
     #[must_use]
     pub fn signs_requests(&self) -> bool {
         self.options().contains(&ServerOption::SignRequests)
     }
 
-    /// The reference to the certificate that the gateway presents to it.
+    /// The reference to the client certificate that the gateway presents to the server.
     #[must_use]
     pub fn client_certificate(&self) -> Option<&str> {
         self.options().iter().find_map(|option| match option {
@@ -182,7 +171,7 @@ impl Upstream {
         })
     }
 
-    /// Its address; none: it is a program.
+    /// `None` for a stdio server.
     #[must_use]
     pub fn url(&self) -> Option<&str> {
         match self {
@@ -194,7 +183,7 @@ impl Upstream {
         }
     }
 
-    /// Names of the clients' headers that it gets too.
+    /// The names of the client headers to forward.
     #[must_use]
     pub fn passed(&self) -> &[String] {
         match self {
@@ -204,11 +193,11 @@ impl Upstream {
     }
 }
 
-/// How messages travel to a server behind HTTP.
+/// The MCP transport of an HTTP server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Transport {
-    /// Each by a request, whose answer holds its own.
+    /// Streamable HTTP: the reply to each message is in the response to its request.
     Streamable,
-    /// As 2024-11-05 had it: by requests, and all answers on one stream of events.
+    /// HTTP with SSE (MCP 2024-11-05): all replies arrive on one event stream.
     Events,
 }

@@ -7,12 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{CallId, Label, PolicyDigest};
 
-/// New variants go at the end: the order is part of the format.
+/// A change of a shadow policy. New variants go at the end: the order is part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ShadowCommand {
     /// Sets the shadow of a policy. Safe to repeat.
     Put {
-        /// Who sets it.
         actor: String,
         /// The name of the active policy.
         name: String,
@@ -23,17 +22,15 @@ pub enum ShadowCommand {
     },
     /// Removes the shadow of a policy.
     Remove {
-        /// Who removes it.
         actor: String,
         /// The name of the active policy.
         name: String,
     },
 }
 
-/// What a shadow policy says about one call, apart from its limits.
+/// A shadow policy's decision on one call, without its rate limits and quotas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShadowRuling {
-    /// The call.
     pub call: CallId,
     /// The shadow that was evaluated. If it has been replaced since, nothing is recorded.
     pub digest: PolicyDigest,
@@ -44,11 +41,11 @@ pub struct ShadowRuling {
 /// A rule of a shadow policy that the arguments of a call match.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShadowRule {
-    /// Its name, as a denial would record it.
+    /// The rule's name, as a denial would record it.
     pub rule: String,
-    /// It asks for approval, and does not deny outright.
+    /// The rule requires approval instead of denying.
     pub asks: bool,
-    /// It applies only if the user has received at least so much under each of these labels.
+    /// The rule applies only if each of these label counters has reached its threshold.
     pub seen: Vec<(Label, u64)>,
     /// One of these labels is not counted for this grant, because only the shadow assigns it.
     pub has_uncounted_label: bool,

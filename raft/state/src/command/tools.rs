@@ -17,65 +17,59 @@ pub const EARLY_COUNTS: u16 = 13;
 /// From this cluster version on, a request for approval has [`crate::ApprovalTerms`].
 pub const APPROVAL_TERMS: u16 = 13;
 
-/// Changes of inventories, roles, sums and requests. Append variants, never reorder.
+/// A change of tool inventories, roles, label counters or approval requests. Append variants, never
+/// reorder.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToolCommand {
-    /// Makes or changes a server, with what happens when its tools change.
+    /// Creates or updates a server, and sets its tool pinning mode.
     ServerPut(ServerPut, OnChange),
     /// A server has listed tools. Safe to repeat.
     Listed(Listing),
     /// Accepts tools as they are listed.
     Accept {
-        /// Who does.
         actor: String,
-        /// Of which server.
         server: ServerId,
-        /// The hash of the list that was looked at.
+        /// The inventory hash that the reviewer saw. The command is stale if it has changed.
         hash: [u8; 32],
-        /// Which tools; empty for all that can be accepted.
+        /// The tools' names; empty for all that can be accepted.
         tools: Vec<String>,
     },
-    /// Gives a person a role, or another token.
+    /// Assigns a role to a user, or replaces the role's token.
     RolePut {
-        /// Who does.
         actor: String,
-        /// The person from now on.
+        /// The new role assignment.
         staff: Staff,
-        /// The token that it replaces; none for a person without a role.
+        /// The user's current token; `None` for a user without a role.
         replaces: Option<TokenHash>,
     },
-    /// Ends a person's role.
+    /// Removes a user's role.
     RoleRemove {
-        /// Who does.
         actor: String,
-        /// Whose role.
         person: String,
     },
-    /// Approves or refuses one call.
+    /// Approves or rejects one call.
     Decide {
-        /// Who does.
+        /// The approver.
         person: String,
         /// The request's id.
         request: String,
-        /// The reason of a refusal; none approves.
+        /// The reason for a rejection; `None` approves.
         refusal: Option<String>,
     },
-    /// Sets one sum of one owner back to 0.
+    /// Resets one of a user's label counters to 0.
     Review {
-        /// Who has looked.
         actor: String,
-        /// Whose sum.
         account: Account,
-        /// Under which label.
         label: String,
-        /// What was looked at.
+        /// The reason for the reset, for the audit log.
         reason: String,
     },
-    /// Remembers what judges a task's answers, with the policy's text if that is not kept yet.
+    /// Stores the tool and policy that started a task, with the policy's text if that is not stored
+    /// yet.
     TaskPut(TaskOrigin, Option<String>),
-    /// Takes an inventory over from a backup.
+    /// Restores a tool inventory from a backup.
     InventoryRestore(Inventory, Vec<Tool>),
-    /// Takes an owner's sums over from a backup, as they are stored.
+    /// Restores a user's label counters from a backup, in their stored encoding.
     SumsRestore(Account, Vec<u8>),
     /// Counts labelled text that a client is about to get before, or without, a call's outcome.
     Seen {
@@ -83,12 +77,11 @@ pub enum ToolCommand {
         grant: GrantId,
         /// The labels of the text.
         labels: Labels,
-        /// Its size.
         bytes: u64,
     },
-    /// As a `Decide` that refuses, with a message for the agent.
+    /// Like a `Decide` that rejects, with a message for the agent.
     Reject {
-        /// Who does.
+        /// The approver.
         person: String,
         /// The request's id.
         request: String,
@@ -101,36 +94,34 @@ pub enum ToolCommand {
     ListedTo(Listing, ListCaller),
     /// Accepts some of the definitions that wait for review.
     AcceptDefinitions {
-        /// Who does.
         actor: String,
-        /// Of which server.
         server: ServerId,
-        /// The hash of the list that was looked at.
+        /// The inventory hash that the reviewer saw. The command is stale if it has changed.
         hash: [u8; 32],
         /// The hashes of the definitions.
         definitions: Vec<[u8; 32]>,
     },
-    /// Takes a tool's further definitions over from a backup, after its inventory.
+    /// Restores a tool's further definitions from a backup, after its inventory.
     VariantsRestore(ToolVariants),
 }
 
-/// What happens when a server's tools change.
+/// The tool pinning mode: what happens when a server's tools change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnChange {
-    /// New and changed tools wait for a person.
+    /// New and changed tools are quarantined.
     Hold,
-    /// The same, but a tool of which only texts changed stays, with its accepted texts.
+    /// Like `Hold`, but a tool stays available if only its titles and descriptions changed. Clients
+    /// get the accepted texts.
     Text,
     /// Changes are recorded and accepted.
     Note,
 }
 
 impl OnChange {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Hold, Self::Text, Self::Note];
 
-    /// The word for it.
+    /// The mode's name in commands and records.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -141,35 +132,32 @@ impl OnChange {
     }
 }
 
-/// How one server's tools are kept.
+/// The tool pinning state of one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
-    /// Which server.
     pub server: ServerId,
-    /// What happens when they change.
     pub on_change: OnChange,
-    /// When the first list is over; none before its first page.
+    /// When the server's first tool list, which is trusted on first use, ends; `None` before its
+    /// first page.
     #[serde(with = "micros_option")]
     pub first_list_ends: Option<Micros>,
-    /// Counts what people have decided about it.
+    /// Counts administrative changes to the inventory, such as accepting tools.
     pub decisions: u64,
 }
 
 /// One tool of an inventory. It has at least one of its two definitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tool {
-    /// Of which server.
     pub server: ServerId,
-    /// Its name.
     pub name: String,
     /// The definition that was accepted.
     pub accepted: Option<Definition>,
-    /// The definition that was listed last, if that is another one.
+    /// The most recently listed definition, if it differs from the accepted one.
     pub offered: Option<Definition>,
-    /// When it was first listed.
+    /// When the tool was first listed.
     #[serde(with = "micros")]
     pub first_seen: Micros,
-    /// When its listed definition last changed.
+    /// When the listed definition last changed.
     #[serde(with = "micros_option")]
     pub changed: Option<Micros>,
 }
@@ -177,47 +165,45 @@ pub struct Tool {
 /// The further definitions of a tool that its server lists differently to different callers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ToolVariants {
-    /// Of which server.
     pub server: ServerId,
     /// The tool's name.
     pub name: String,
-    /// Accepted beside [`Tool::accepted`], oldest first.
+    /// Accepted in addition to [`Tool::accepted`], oldest first.
     pub accepted: Vec<Definition>,
-    /// Waiting for review beside [`Tool::offered`], oldest first.
+    /// Pending review in addition to [`Tool::offered`], oldest first.
     pub waiting: Vec<Definition>,
-    /// By a definition's hash, short digests of the callers that were last listed it, oldest first.
-    /// All other callers are held to [`Tool::listed`].
+    /// For each definition's hash, short digests of the callers that last received it, oldest
+    /// first. All other callers are checked against [`Tool::listed`].
     pub callers: BTreeMap<[u8; 32], Vec<u64>>,
 }
 
-/// Who has asked a server for its tools.
+/// The caller to which a server has listed its tools.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListCaller {
     /// A grant, or a user with all their grants.
     pub account: Account,
-    /// The server knows who calls, so this list says nothing about other callers' tools.
+    /// The server can identify the caller, so this list says nothing about other callers' tools.
     pub is_known_to_server: bool,
 }
 
 /// One entry of a `tools/list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
-    /// Equal for definitions that are the same.
+    /// Equal for identical definitions.
     pub hash: [u8; 32],
-    /// Equal for those that differ only in titles and descriptions.
+    /// Equal for definitions that differ only in titles and descriptions.
     pub shape: [u8; 32],
-    /// As it was listed; none where it is over a limit.
+    /// The definition as it was listed; `None` if it exceeds a size limit.
     pub text: Option<String>,
-    /// What is odd about it: each is a word, a colon and a sentence.
+    /// Problems found in the definition, each as a keyword, a colon and a sentence.
     pub findings: Vec<String>,
-    /// Its schema wants arguments repeated in headers.
+    /// The schema asks for arguments to be repeated in headers.
     pub has_headers: bool,
 }
 
-/// What a list, or a page of one, has that the inventory has not.
+/// The differences between a tool list, or one page of it, and the stored inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listing {
-    /// Of which server.
     pub server: ServerId,
     /// Names and definitions.
     pub tools: Vec<(String, Definition)>,
@@ -225,11 +211,11 @@ pub struct Listing {
     pub gone: Vec<String>,
     /// No page follows.
     pub is_last: bool,
-    /// Lists differ by person, so every list counts as a first one.
+    /// The server's lists differ by user, so every list is trusted like a first one.
     pub is_personal: bool,
 }
 
-/// What a role can allow.
+/// An operation that a role can allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
     /// Read metrics and status.
@@ -242,9 +228,9 @@ pub enum Permission {
     Administer,
     /// Read the captured arguments and results of calls.
     ReadPayloads,
-    /// See who one is, and replace or end one's own token.
+    /// See one's own identity, and replace or revoke one's own token.
     Identify,
-    /// Approve and reject calls, also where that is limited to some servers.
+    /// Approve and reject calls. Approvers who are limited to some servers have this too.
     Decide,
     /// Download the audit log's files, as a backup does.
     CopyLog,
@@ -253,7 +239,7 @@ pub enum Permission {
 }
 
 impl Permission {
-    /// The smallest role that has it.
+    /// The least privileged role that has this permission.
     #[must_use]
     pub const fn least_role(self) -> StaffRole {
         match self {
@@ -273,9 +259,9 @@ impl Permission {
 pub enum StaffRole {
     /// Reads metrics and status.
     Monitor,
-    /// Reads all but secrets and arguments.
+    /// Reads everything except secrets and arguments.
     Reader,
-    /// Decides on calls, and reviews owners.
+    /// Approves and rejects calls, and resets label counters.
     Approver,
     /// Does everything, except reading payloads.
     Administrator,
@@ -286,7 +272,6 @@ pub enum StaffRole {
 }
 
 impl StaffRole {
-    /// All of them.
     pub const ALL: [Self; 6] = [
         Self::Monitor,
         Self::Backup,
@@ -296,7 +281,7 @@ impl StaffRole {
         Self::Administrator,
     ];
 
-    /// The word for it.
+    /// The role's name in commands and records.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -326,7 +311,7 @@ impl StaffRole {
         }
     }
 
-    /// The cluster version from which on the role can be assigned.
+    /// The lowest cluster version in which the role can be assigned.
     #[must_use]
     pub const fn version(self) -> u16 {
         match self {
@@ -339,103 +324,104 @@ impl StaffRole {
     }
 }
 
-/// A person with a role.
+/// The assignment of a role to a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Staff {
-    /// The name that the person has as an owner of grants.
+    /// The user's name, which is also their name as a grant's owner.
     pub person: String,
-    /// What the person may do.
     pub role: StaffRole,
-    /// Hash of the person's token.
+    /// The hash of the user's admin token.
     pub token: TokenHash,
-    /// The role ends then.
     #[serde(with = "micros")]
     pub expires: Micros,
 }
 
-/// The name of a label. Like the lists that hold it, it needs no memory of its own while it is as
-/// short as most are: every labelled call makes, encodes and decodes several. All of them are
-/// written as a `String` and a `Vec` would be.
+/// The name of a data label. Short names and short lists of them are stored inline, because every
+/// labelled call creates, encodes and decodes several. They are encoded like a `String` and a
+/// `Vec`.
 pub type Label = SmolStr;
 
 /// The labels of one call.
 pub type Labels = SmallVec<[Label; 2]>;
 
-/// What admission must know of one call beside its element.
+/// The data labels and deferred rules of one call, which admission needs in addition to its
+/// [`Element`](super::Element).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Controls {
-    /// The labels of its result.
+    /// The data labels of the call's response.
     pub labels: Labels,
-    /// The rules that its arguments leave open, in their order.
+    /// The rules that the arguments alone do not decide, in policy order.
     pub open: SmallVec<[OpenRule; 1]>,
-    /// None: the proposer expects that no rule asks.
+    /// The call as approvers would see it; `None` if the proposer expects that no rule requires
+    /// approval.
     pub exact: Option<ExactCall>,
-    /// What a denial by pin or schema says.
+    /// The message for a denial by tool pinning or schema validation.
     pub message: Option<String>,
 }
 
-/// A rule that denies, or asks, if the owner has seen enough.
+/// A rule that is decided at admission. It denies the call, or requires approval, if the user's
+/// label counters have reached its thresholds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenRule {
     /// Row of the policy's rules.
     pub rule: u32,
-    /// It could not judge the arguments.
+    /// The rule could not be evaluated on these arguments.
     pub indeterminate: bool,
-    /// Labels, each with the least sum at which the rule matches.
+    /// Labels, each with the lowest counter value at which the rule matches.
     pub seen: SmallVec<[(Label, u64); 1]>,
-    /// The seconds and the number of people, if it asks.
+    /// If the rule requires approval: the request's lifetime in seconds, and the number of
+    /// approvers.
     pub ask: Option<(u32, u8)>,
 }
 
-/// What a person would decide on.
+/// The exact call that an approver would approve, or the reason why it cannot be approved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExactCall {
-    /// Nothing: the call is part of a batch.
+    /// The call is part of a batch.
     InBatch,
-    /// Nothing: it cannot be shown whole.
+    /// The call is too large to show in full.
     TooLarge,
-    /// This call.
+    /// The call, with its parameters encrypted.
     Sealed {
         /// Equal for the same tool, arguments and other parameters.
         digest: [u8; 32],
-        /// The arguments, then the other parameters. Each is sealed like a credential that has the
-        /// call's id, with its place here as the version.
+        /// The arguments, then the other parameters. Each is encrypted like a credential, with the
+        /// call's ID as its ID and its index here as its version.
         parts: Vec<Vec<u8>>,
     },
 }
 
-/// What a policy's `results` and `labels` made of all that a call brought.
+/// The result of applying a policy's `results` and `labels` to a call's response and notifications.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspected {
-    /// The labels that it was admitted with.
+    /// The data labels that the call was admitted with.
     pub labels: Labels,
-    /// Bytes of text that its client is given.
+    /// The number of bytes of text that the client receives.
     pub text_bytes: u64,
-    /// The most that was done to it.
+    /// The strongest filtering that was applied.
     pub removal: Option<Removal>,
-    /// Each rule that found something, and how often.
+    /// Each rule that matched, with its number of matches.
     pub finds: Vec<(String, u64)>,
-    /// Commitment to what the client gets, where that is not what came.
+    /// A commitment to the response that the client receives, if it differs from the server's.
     pub delivered: Option<[u8; 32]>,
 }
 
-/// How much of a result its client does not get.
+/// How much of a response was filtered out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Removal {
-    /// A part of its answer or of its notifications.
+    /// Part of the response or of its notifications.
     Redacted,
-    /// Its whole answer.
+    /// The whole response.
     Withheld,
 }
 
-/// What judges the answers about a task.
+/// The tool and policy that started a task. They determine how responses about the task are
+/// filtered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskOrigin {
-    /// Whose task it is.
     pub grant: GrantId,
-    /// Which task.
     pub handle: Handle,
-    /// The tool that began it; none for another method.
+    /// The tool that started the task; `None` for a method other than `tools/call`.
     pub tool: Option<String>,
     /// The policy that admitted that call.
     pub policy: PolicyDigest,

@@ -70,14 +70,13 @@ impl User {
     }
 }
 
-/// What is remembered about a grant until its audit records are pruned.
+/// The name and user of a grant, retained until the grant's audit records are pruned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantHistory {
-    /// The grant.
     pub grant: GrantId,
-    /// Its name.
+    /// The grant's name.
     pub label: String,
-    /// The grant that it is a part of.
+    /// The grant of which this one is a part.
     pub parent: Option<GrantId>,
     /// None for a grant without an owner.
     pub user: Option<UserId>,
@@ -85,7 +84,7 @@ pub struct GrantHistory {
     pub deleted_on: Option<u32>,
 }
 
-/// New variants go at the end: the order is part of the format.
+/// An import or erasure of user data. New variants go at the end: the order is part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UserCommand {
     /// Adds what a backup, or the audit log from before [`super::USER_IDS`], says about users. Safe
@@ -100,9 +99,7 @@ pub enum UserCommand {
     ImportDone,
     /// Erases the keys of all grants that a user has had, for a period: all of them, or none.
     Erase {
-        /// Who erases them.
         actor: String,
-        /// Whose keys.
         user: UserId,
         /// The first day, since the Unix epoch.
         from: u32,

@@ -6,101 +6,93 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-/// Random, for each time that a credential is made: a sealed value fits no other.
+/// A random ID for each newly created credential. An encrypted value is bound to it, and is invalid
+/// for any other credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CredentialId(pub [u8; 16]);
 
-/// Random, drawn with the first data key.
+/// A random ID, generated with the first data key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct VaultId(pub [u8; 16]);
 
-/// Gives a credential a value.
+/// Sets a credential's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CredentialPut {
-    /// Who: the public id of the admin token.
     pub actor: String,
-    /// Which one: a new id for a new credential, else the one that it has.
+    /// The credential's ID, which is new for a new credential.
     pub credential: CredentialId,
-    /// What servers name it by.
+    /// The name by which servers refer to the credential.
     pub name: String,
-    /// The person it belongs to; none: it is everybody's.
+    /// The user to whom the credential belongs; `None` for a shared credential.
     pub owner: Option<String>,
-    /// The value, sealed for the version after `expected`.
+    /// The value, encrypted for the version after `expected`.
     pub sealed: Vec<u8>,
-    /// The version that it was sealed on, 0 for a new one.
+    /// The expected current version; 0 for a new credential.
     pub expected: u64,
 }
 
-/// Brings the next data key.
+/// Adds the next data key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VaultKeyPut {
-    /// Who: the public id of the admin token.
     pub actor: String,
-    /// Which vault: a new id with the first key, else the one that there is.
+    /// The vault's ID, which is new with the first key.
     pub vault: VaultId,
-    /// The key.
     pub key: WrappedDataKey,
-    /// The key for emergencies, sealed by this data key.
+    /// The recovery key, encrypted with this data key.
     pub recovery: Vec<u8>,
-    /// The recovery key is another one than before, which nobody was shown.
+    /// The former keys have leaked, so the recovery key is a new one that has not been shown yet.
     pub leaked: bool,
 }
 
-/// A key that seals values, as others wrap it.
+/// A data key, which encrypts credentials, in its two wrapped forms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WrappedDataKey {
     /// 1, 2, 3, …
     pub number: u32,
-    /// By the key of the nodes.
+    /// Wrapped with the nodes' key-encryption key.
     pub wrapped: Vec<u8>,
-    /// By the recovery key.
+    /// Wrapped with the recovery key.
     pub recoverable: Vec<u8>,
 }
 
-/// One value sealed by another key, and else as it was.
+/// A credential's unchanged value, re-encrypted with another data key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resealed {
-    /// Which credential.
     pub credential: CredentialId,
-    /// Its version, which stays.
+    /// The credential's version, which re-encryption does not change.
     pub version: u64,
-    /// The value.
+    /// The encrypted value.
     pub sealed: Vec<u8>,
 }
 
-/// What changes credentials, or the keys that seal them. Append variants, never reorder.
+/// A change of credentials, or of the keys that encrypt them. Append variants, never reorder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VaultCommand {
-    /// Gives a credential a value.
+    /// Sets a credential's value.
     CredentialPut(CredentialPut),
     /// Removes a credential.
     CredentialRemove {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// Which one.
         name: String,
-        /// The person it belongs to.
+        /// `None` for a shared credential.
         owner: Option<String>,
     },
-    /// Ends all grants of a person, and removes the person's credentials.
+    /// Revokes all grants of a user, and removes the user's credentials.
     OwnerRemove {
-        /// Who: the public id of the admin token.
         actor: String,
-        /// The person.
         owner: String,
     },
-    /// Brings the next data key.
+    /// Adds the next data key.
     KeyPut(VaultKeyPut),
-    /// Values sealed by the newest data key in place of the one before.
+    /// Stores values that were re-encrypted with the newest data key.
     Reseal {
         /// At most `limits::RESEALED`.
         values: Vec<Resealed>,
     },
-    /// Removes the data keys that seal nothing any more.
+    /// Removes the data keys that no longer encrypt anything.
     Forget,
-    /// The recovery key was shown to somebody.
+    /// Records that the recovery key was shown.
     RecoveryShown {
-        /// Who: the public id of the admin token.
         actor: String,
     },
 }

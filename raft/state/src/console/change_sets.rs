@@ -16,7 +16,7 @@ use crate::effects::{CommandResult, Rejection};
 use crate::users::may_be_same_user;
 use crate::{State, describe, limits};
 
-/// No command of a change set looks at its proposer.
+/// A placeholder: no command of a change set uses its proposer.
 const NO_PROPOSER: BatchProposer = BatchProposer { node: 0, boot: 0 };
 
 impl ChangeSet {
@@ -36,7 +36,7 @@ impl ChangeSet {
         self.commands.iter().map(|bytes| decode(bytes)).collect()
     }
 
-    /// Whether it gives this user a grant, a credential or a role.
+    /// Whether the set gives this user a grant, a credential or a role.
     pub(super) fn benefits(&self, user: &str) -> bool {
         let is_theirs = |one: &Command| {
             one.recipient()
@@ -181,7 +181,8 @@ impl Command {
         }
     }
 
-    /// Whether it is an administrator's change, and none that contains or decides other changes.
+    /// Whether this command is an administrator's change that neither contains nor approves other
+    /// changes.
     fn fits_in_a_set(&self) -> bool {
         if let Self::Console(inner) = self
             && let ConsoleCommand::Propose(_, change, _) = &**inner
@@ -195,7 +196,8 @@ impl Command {
     }
 }
 
-/// Short periods begin when a change is applied, and not when it is proposed.
+/// Extends short expiry times by `by_us`, so that they count from when a change is applied and not
+/// from when it was proposed.
 fn postpone(command: &mut Command, by_us: u64) {
     let end: &mut Micros = if let Command::GrantRotate(rotate) = command {
         &mut rotate.overlap_until

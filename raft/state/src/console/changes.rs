@@ -30,7 +30,7 @@ impl ConsoleTables {
 }
 
 impl State {
-    /// Which changes need a second person.
+    /// Which changes need two-person approval.
     #[must_use]
     pub fn second_person(&self) -> SecondPerson {
         self.console
@@ -39,13 +39,13 @@ impl State {
             .map_or(SecondPerson::Never, |control| control.setting)
     }
 
-    /// The newest time that this was changed by force.
+    /// The most recent use of break-glass.
     #[must_use]
     pub fn broken_glass(&self) -> Option<&BrokenGlass> {
         self.console.control.as_ref()?.broken.as_ref()
     }
 
-    /// All changes that a second person was asked about.
+    /// All stored requests for two-person approval, including decided ones.
     pub fn change_requests(&self) -> impl Iterator<Item = &ChangeRequest> {
         self.console.changes.values()
     }
@@ -64,7 +64,7 @@ impl State {
         all.any(|staff| may_be_same_user(&staff.person, person))
     }
 
-    /// Whether such a change of this policy would wait.
+    /// Whether a change of this kind to this policy would need approval.
     #[must_use]
     pub fn needs_second_person(&self, policy: &str, kind: ChangeKind) -> bool {
         match (kind, self.second_person()) {
@@ -83,7 +83,7 @@ impl State {
             .is_some_and(|policy| policy.digest == put.digest)
     }
 
-    /// Refuses to end the role of one of the last two approvers.
+    /// Rejects removing one of the last two approvers while two-person approval is enabled.
     pub(crate) fn check_dispensable(&self, person: &str) -> Result<(), CommandResult> {
         let is_needed = self.second_person() != SecondPerson::Never
             && self.approvers().count() <= 2
@@ -95,7 +95,7 @@ impl State {
         }
     }
 
-    /// Refuses a stricter setting under which nothing could be approved.
+    /// Rejects a stricter setting if there are fewer than two approvers.
     pub(super) fn check_enough_approvers(
         &self,
         change: &ProposedChange,
@@ -108,7 +108,7 @@ impl State {
         Ok(())
     }
 
-    /// `Put` where the change is made, `Recorded` where it waits.
+    /// Returns `Put` if the change was applied, and `Recorded` if it is pending approval.
     pub(super) fn propose(
         &mut self,
         entry: &mut Entry,
@@ -252,7 +252,8 @@ impl State {
         }
     }
 
-    /// Counts the approval, and makes the change if it is the last. Returns the record's action.
+    /// Counts the approval, and applies the change if no more are needed. Returns the record's
+    /// action.
     fn approve_change(
         &mut self,
         entry: &mut Entry,
@@ -377,7 +378,7 @@ impl State {
         self.described_change(entry, &fields, &change);
     }
 
-    /// Ends what waits to change this policy, or without one the setting.
+    /// Voids the pending changes of this policy or, for `None`, of the two-person setting.
     pub(crate) fn void_changes(&mut self, entry: &mut Entry, policy: Option<&str>) {
         self.void_changes_where(entry, |one| match &one.change {
             ProposedChange::Policy(put) => policy == Some(&put.name),
@@ -386,7 +387,7 @@ impl State {
         });
     }
 
-    /// Ends the pending changes that this user has proposed or approved, or would benefit from.
+    /// Voids the pending changes that this user has proposed or approved, or would benefit from.
     pub(crate) fn void_changes_of(&mut self, entry: &mut Entry, user: &str) {
         self.void_changes_where(entry, |one| {
             let mut involved = one.approvers().chain([one.change.actor()]);
@@ -395,7 +396,7 @@ impl State {
         });
     }
 
-    /// Ends the pending changes, and the unused approvals of actions, whose author or approver has
+    /// Voids the pending changes, and the unused approvals of actions, whose author or approver has
     /// this name.
     pub(crate) fn void_changes_by(&mut self, entry: &mut Entry, name: &str) {
         let is_involved = |one: &ChangeRequest| {
@@ -435,7 +436,8 @@ impl State {
 }
 
 impl ChangeRequest {
-    /// The commands of a set may be large, and may hold encrypted credentials.
+    /// Drops the commands of a decided change set, which may be large and may hold encrypted
+    /// credentials.
     fn drop_decided_commands(&mut self) {
         if self.status != ApprovalStatus::Waiting
             && let ProposedChange::Set(set) = &mut self.change
@@ -445,7 +447,8 @@ impl ChangeRequest {
     }
 }
 
-/// Whether a change failed because its objects have changed. A limit may be gone at the next try.
+/// Whether a change failed because its objects have changed. Other failures, such as a system
+/// limit, may clear on a retry.
 const fn is_outdated(failure: &CommandResult) -> bool {
     !matches!(
         failure,

@@ -26,7 +26,7 @@ impl ConsoleTables {
 }
 
 impl State {
-    /// Who wrote a revision. Unknown for those from before cluster version 15.
+    /// The author of a revision. Unknown for revisions from before cluster version 15.
     #[must_use]
     pub fn policy_author(&self, name: &str, revision: u64) -> Option<&str> {
         let mut all = self.console.authors.get(name)?.authors.iter();
@@ -51,7 +51,7 @@ impl State {
         }
     }
 
-    /// The text of a former revision, if it is still kept.
+    /// The text of a former revision, if it is still retained.
     #[must_use]
     pub fn former_text(&self, name: &str, revision: u64) -> Option<&str> {
         Some(&self.console.former.get(&(name.into(), revision))?.text)
@@ -104,7 +104,7 @@ impl State {
         }
     }
 
-    /// Forgets a policy's texts up to this revision.
+    /// Deletes a policy's former texts, up to and including revision `last`.
     pub(crate) fn forget_former(&mut self, entry: &mut Entry, name: &str, last: u64) {
         let old = (String::from(name), 0)..=(String::from(name), last);
         for ((name, revision), _) in self.console.former.extract_if(old, |_, _| true) {

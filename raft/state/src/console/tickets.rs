@@ -1,4 +1,4 @@
-//! One-time codes and the sessions of "My access". Only their hashes are kept.
+//! One-time codes and the sessions of the "My access" page. Only their hashes are stored.
 
 use super::ConsoleTables;
 use crate::applying::{Applying, DONE};
@@ -19,7 +19,7 @@ impl ConsoleTables {
 }
 
 impl State {
-    /// A ticket, also one that is used or over.
+    /// Looks up a ticket, which may be used or expired.
     #[must_use]
     pub fn ticket(&self, hash: &TokenHash) -> Option<&Ticket> {
         self.console.tickets.get(&hash.0)
@@ -75,7 +75,7 @@ impl State {
         }
     }
 
-    /// Forgets the oldest ticket if it has been over for so long.
+    /// Deletes the ticket that expires first, if it expired at least `over_us` ago.
     fn forget_ticket(&mut self, entry: &mut Entry, over_us: u64) -> bool {
         let oldest = self.console.tickets_by_end.first().copied();
         let Some((until, hash)) =

@@ -1,7 +1,7 @@
-//! Decides which commands need a second person.
+//! Decides which commands need two-person approval.
 //!
-//! In the mode `everything`, a command waits unless it is named in this file. A new command
-//! therefore waits by default.
+//! In the mode `everything`, a command needs approval unless this file exempts it, so a new command
+//! needs approval by default.
 
 use alloc::format;
 use alloc::string::String;
@@ -19,11 +19,11 @@ use crate::command::{
 use crate::rows::Grant;
 use crate::text;
 
-/// How the actor of a node's `admin.token` begins in the mode `everything`. No role makes a person
-/// of such a name.
+/// The prefix of the actor name of a node's `admin.token` in the mode `everything`. Such an actor
+/// never counts as a user, even if a role has the same name.
 pub const TOKEN_ACTOR: &str = "admin.token ";
 
-/// The actor of what is done with the link for a grant. A link does not prove who has it.
+/// The actor name for actions through a grant's link. A link does not identify its holder.
 #[must_use]
 pub fn link_actor(grant: &GrantId) -> String {
     format!("link for {}", text::grant(grant))
@@ -36,7 +36,7 @@ struct RoleRuleList {
 }
 
 impl State {
-    /// The actor of what is done with the `admin.token` that has this ID.
+    /// The actor name for actions with the `admin.token` that has this ID.
     #[must_use]
     pub fn token_actor(&self, id: &str) -> String {
         let is_marked = self.second_person() == SecondPerson::Everything;
@@ -73,7 +73,7 @@ impl State {
             && !self.is_self_service(command)
     }
 
-    /// Whether a command of a batch is refused because it comes without the approval that it needs.
+    /// Whether a command of a batch must be rejected because it lacks a required approval.
     pub(crate) fn lacks_approval(&self, command: &Command) -> bool {
         let is_proposal = matches!(command, Command::Console(inner)
             if matches!(**inner, ConsoleCommand::Propose(..)));
@@ -96,7 +96,7 @@ impl State {
     }
 
     /// How many approvers a change by this author needs. In the mode `everything`, a node's
-    /// `admin.token` and an author without a role count as no person.
+    /// `admin.token` and an author without a role do not count towards the two users.
     #[must_use]
     pub fn approvals_needed(&self, author: &str) -> u8 {
         let is_person = self.staff_member(author).is_some() && !author.starts_with(TOKEN_ACTOR);
@@ -132,7 +132,7 @@ impl State {
         }
     }
 
-    /// Whether users only replace a secret of their own.
+    /// Whether the command only replaces a secret that belongs to its actor.
     fn is_self_service(&self, command: &Command) -> bool {
         if let Command::GrantRotate(rotate) = command {
             let grant = self.grant(&rotate.grant);
@@ -167,8 +167,8 @@ impl State {
 }
 
 impl Command {
-    /// Whether it is no administrator's change: calls, sign-ins, decisions on requests, and what
-    /// nodes do by themselves.
+    /// Whether this is a routine command and not an administrator's change: a call, a sign-in, a
+    /// decision on a request, or a node's own work.
     #[expect(clippy::wildcard_enum_match_arm, reason = "a new command must wait")]
     pub(super) fn is_routine(&self) -> bool {
         match self {
@@ -200,7 +200,7 @@ impl Command {
             | Self::NodeStart { .. }
             | Self::NodeStop { .. }
             | Self::Version { .. }
-            // Its token was approved.
+            // Creating the join token needed approval.
             | Self::Join(_)
             // These two come only from a node's own machine.
             | Self::ClockAccept { .. }
@@ -231,7 +231,8 @@ impl Command {
     }
 }
 
-/// A rotation begins on the nodes before its command exists, so it is approved as an action.
+/// Key rotation is exempt here: it begins on the nodes before its command exists, so it is approved
+/// as an action instead.
 fn is_routine_in_vault(command: &VaultCommand) -> bool {
     use VaultCommand::{CredentialPut, Forget, KeyPut, Reseal};
     if let CredentialPut(put) = command {

@@ -1,5 +1,5 @@
-//! The rows of sealed day keys. The state machine writes and deletes them, but never reads them, so
-//! they stay on disk. Their keys sort after those of all other rows.
+//! The rows of encrypted day keys. The state machine writes and deletes them, but never reads them,
+//! so they stay on disk. Their keys sort after those of all other rows.
 
 use alloc::vec::Vec;
 
@@ -9,14 +9,12 @@ use crate::command::{GrantId, SealedDayKey};
 /// The first byte of the key of each row that a node does not load.
 pub const DISK_ROWS: u8 = b'~';
 
-/// The sealed key of one grant and day, as a row.
+/// The encrypted key of one grant and day, as a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskDayKey {
-    /// The grant.
     pub grant: GrantId,
     /// Days since the Unix epoch.
     pub day: u32,
-    /// The key.
     pub sealed: SealedDayKey,
 }
 
@@ -27,7 +25,7 @@ impl DiskDayKey {
         [&[DISK_ROWS][..], &grant.0, &day.to_be_bytes()].concat()
     }
 
-    /// None if this is not a valid row of a sealed day key.
+    /// Returns `None` if this is not a valid day key row.
     #[must_use]
     pub fn decode(key: &[u8], value: &[u8]) -> Option<Self> {
         let (grant, day) = key.strip_prefix(&[DISK_ROWS])?.split_first_chunk()?;

@@ -117,7 +117,8 @@ fn json_field<'j>(json: &'j str, name: &str) -> Option<&'j str> {
     None
 }
 
-/// A program with its flags, and with the arguments that look like paths, packages or URLs.
+/// A command line with only its executable, its flags, and the arguments that look like paths,
+/// packages or URLs.
 pub(super) fn command(words: &[String]) -> String {
     let mut shown: Vec<String> = words.first().cloned().into_iter().collect();
     for (previous, word) in words.iter().zip(words.iter().skip(1)) {
@@ -164,7 +165,7 @@ fn argument(word: &str) -> String {
     }
 }
 
-/// Whether it consists of lower-case words and short numbers, as `server-git` or `v1.2` does.
+/// Whether the text consists of lower-case words and short numbers, like `server-git` or `v1.2`.
 fn is_name(text: &str) -> bool {
     text.split(['-', '_', '.']).all(|word| {
         let letters = word.trim_end_matches(|c: char| c.is_ascii_digit());

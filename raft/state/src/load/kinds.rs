@@ -8,10 +8,10 @@ use crate::rows::oauth::OAuthRow;
 use crate::rows::tools::ToolRow;
 use crate::rows::{Row, SenderRow};
 
-/// What a row holds. A kind comes after the kinds that its rows refer to.
+/// The kind of a stored row. A kind comes after the kinds that its rows refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RowKind {
-    /// The log's origin and head, its members, their starts and their join tokens.
+    /// The audit log's identity and head, and the cluster's members, node starts and join tokens.
     Cluster,
     /// How far records were counted and pruned, and the hashes of servers' tool lists.
     LogProgress,
@@ -19,7 +19,6 @@ pub enum RowKind {
     Server,
     /// A server's pinned tools, and what happens when they change.
     Inventory,
-    /// A policy.
     Policy,
     /// The text of a former revision of a policy, or the revisions' authors.
     FormerPolicy,
@@ -29,17 +28,16 @@ pub enum RowKind {
     User,
     /// A user who has signed in.
     Person,
-    /// A grant.
     Grant,
     /// The key of a grant's day.
     DayKey,
-    /// What is used of a quota.
+    /// A quota counter.
     Counter,
     /// How the gateway gets OAuth tokens for a server.
     Connector,
     /// The SSO rules.
     SignInRules,
-    /// What a user's agents have seen, by label.
+    /// A user's label counters.
     Sums,
     /// A user's role.
     Role,
@@ -62,7 +60,7 @@ pub enum RowKind {
 }
 
 impl State {
-    /// The kinds of which there are rows, in their order.
+    /// The kinds that have at least one row, in order.
     #[must_use]
     pub fn row_kinds(&self) -> BTreeSet<RowKind> {
         self.rows().map(|row| kind(&row)).collect()

@@ -27,24 +27,23 @@ impl OAuthTables {
 }
 
 impl State {
-    /// How the gate signs in at this server; none: it does not.
+    /// A server's upstream OAuth configuration, if it has one.
     #[must_use]
     pub fn connector(&self, server: &ServerId) -> Option<&Connector> {
         self.oauth.connectors.get(server)
     }
 
-    /// All of them.
     pub fn connectors(&self) -> impl Iterator<Item = &Connector> {
         self.oauth.connectors.values()
     }
 
-    /// The last try to renew the tokens that a credential holds now.
+    /// The lease of the latest attempt to renew a credential's current tokens.
     #[must_use]
     pub fn lease(&self, credential: &CredentialId) -> Option<&RenewalLease> {
         self.oauth.leases.get(credential)
     }
 
-    /// The credential, if it still has this value.
+    /// The credential, if it is still at this version.
     #[must_use]
     pub fn credential_at(&self, of: CredentialVersion) -> Option<&Credential> {
         self.credentials
@@ -71,7 +70,7 @@ impl State {
             .ok_or(CommandResult::NotFound)?
             .name
             .clone();
-        // All is looked at first, so that a refusal leaves the old connection whole.
+        // Validate everything first, so that a rejected command leaves the old connection intact.
         credentials
             .iter()
             .try_for_each(|put| self.check_sealed(put))?;
@@ -120,7 +119,8 @@ impl State {
         )
     }
 
-    /// Removes a server's tokens and client secret. The connector's record stands for all of them.
+    /// Removes a server's tokens and client secret. The connector's audit record covers all of
+    /// them.
     fn forget_tokens(
         &mut self,
         entry: &mut Entry,
@@ -229,7 +229,8 @@ impl State {
         Ok(DONE)
     }
 
-    /// Where they are the provider's tokens, all sign-ins of the person end with them.
+    /// Removes tokens that their issuer no longer accepts. If they are the identity provider's, all
+    /// sign-ins of the user end too.
     pub(super) fn signed_out(&mut self, entry: &mut Entry, of: CredentialVersion) -> Applying {
         let Credential { name, owner, .. } = self
             .credential_at(of)

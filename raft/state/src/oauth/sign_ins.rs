@@ -15,11 +15,11 @@ use crate::rows::oauth::{OAuthRow, SignIn};
 use crate::rows::{Grant, Row, SenderRow};
 use crate::{State, limits, text};
 
-/// What a grant has in place of a token where people sign in for it. No token hashes to it.
+/// The placeholder token hash of an SSO grant. No token hashes to it.
 const NO_TOKEN: TokenHash = TokenHash([0; 32]);
 
 impl Grant {
-    /// Whether it was made by signing in, and so has no token of its own.
+    /// Whether the grant was created by SSO, and so has no token of its own.
     #[must_use]
     pub fn is_of_sign_ins(&self) -> bool {
         self.token == NO_TOKEN
@@ -57,24 +57,24 @@ impl OAuthTables {
 }
 
 impl State {
-    /// A code that was not used yet. Its time may be over.
+    /// An authorization code that has not been redeemed. It may have expired.
     #[must_use]
     pub fn code(&self, id: &SignInId) -> Option<&AuthorizationCode> {
         self.oauth.codes.get(id)
     }
 
-    /// A sign-in that nobody has ended. Its time may be over.
+    /// A sign-in that has not been ended. It may have expired.
     #[must_use]
     pub fn sign_in(&self, id: &SignInId) -> Option<&SignIn> {
         self.oauth.sign_ins.get(id)
     }
 
-    /// All of them.
     pub fn sign_ins(&self) -> impl Iterator<Item = &SignIn> {
         self.oauth.sign_ins.values()
     }
 
-    /// Whether this sign-in of the grant lasts, and the rules that admitted it are in force.
+    /// Whether the sign-in covers this grant, has not expired, and was admitted by the active SSO
+    /// rules.
     #[must_use]
     pub fn is_signed_in(&self, under: SignedIn, grant: &GrantId, now: Micros) -> bool {
         let covers = |own: GrantId| {
@@ -173,7 +173,8 @@ impl State {
         ))
     }
 
-    /// The person's one grant for a server, with this policy. Where there is none it is `new`.
+    /// Creates or updates the user's SSO grant for a server, with this policy. `new` is the ID for
+    /// a new grant.
     pub(crate) fn person_grant(
         &mut self,
         entry: &mut Entry,
@@ -210,7 +211,7 @@ impl State {
         Ok(grant)
     }
 
-    /// `Stale`: another refresh or other rules came first.
+    /// Returns `Stale` if another refresh, or a change of the SSO rules, came first.
     pub(super) fn refresh(
         &mut self,
         entry: &mut Entry,
@@ -279,7 +280,7 @@ impl State {
         }
     }
 
-    /// Removes some of the codes and sign-ins whose time is over.
+    /// Removes a batch of expired authorization codes and sign-ins.
     pub(crate) fn forget_sign_ins(&mut self, entry: &mut Entry) {
         for _ in 0..limits::FORGET_SIGN_INS {
             let first = self.oauth.by_end.first().copied();

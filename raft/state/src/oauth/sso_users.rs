@@ -40,7 +40,7 @@ fn bytes(groups: &[String]) -> usize {
 }
 
 impl State {
-    /// The rules of signing in; none: nobody may.
+    /// The SSO rules. Without them, no user can sign in.
     #[must_use]
     pub fn sign_in_rules(&self) -> Option<&SignInRules> {
         self.oauth.rules.as_ref()
@@ -63,12 +63,12 @@ impl State {
             .map(|(_, person)| person)
     }
 
-    /// All of them, by name.
+    /// All SSO users, ordered by name.
     pub fn people(&self) -> impl Iterator<Item = &Person> {
         self.oauth.people.values()
     }
 
-    /// Whether a grant that there was is revoked. Some time later it is forgotten, too.
+    /// Whether a grant that once existed is revoked. A deleted grant counts as revoked.
     #[must_use]
     pub fn is_revoked(&self, grant: &GrantId) -> bool {
         self.grants
@@ -134,8 +134,9 @@ impl State {
         Ok(DONE)
     }
 
-    /// Renames the user of a known account that signs in under a new name. The tokens in `put`
-    /// were sealed without regard to the user's earlier ones, so `Stale` asks for them again.
+    /// Renames the user of a known account that signs in under a new name. The tokens in `put` were
+    /// encrypted without regard to the user's stored ones, so this returns `Stale` to have them
+    /// sent again.
     fn follow_account(&mut self, entry: &mut Entry, name: &str, put: &PersonPut) -> Applying {
         let user = self.user_of_account(&put.subject);
         let user = user.filter(|user| !user.names.iter().any(|it| UserKey::matches(it, name)));
@@ -158,7 +159,7 @@ impl State {
         if self.oauth.people.len() >= limits::PEOPLE {
             return Err(CommandResult::Full(Bound::People));
         }
-        // An account that was barred does not come back under another name.
+        // A blocked account must not return under another name.
         let subject = Some(subject);
         let mut same = self.people().filter(|other| other.subject == subject);
         if same.any(|other| other.removed || other.grants.values().any(|id| self.is_revoked(id))) {
@@ -180,7 +181,7 @@ impl State {
         Ok(())
     }
 
-    /// Refuses a person who was removed, or whose grant for this server was revoked.
+    /// Rejects a user who was removed, or whose grant for this server was revoked.
     pub(super) fn check_unbarred(
         &self,
         person: &Person,
@@ -193,7 +194,8 @@ impl State {
         Ok(())
     }
 
-    /// Groups that there is no room for confirm nothing.
+    /// Updates a user's groups and confirmation time. Does nothing if the groups exceed a size
+    /// limit.
     pub(super) fn person_confirm(&mut self, entry: &mut Entry, owner: &str, groups: Vec<String>) {
         if let Some(mut person) = self.person(owner).cloned()
             && self.check_groups(&person, &groups).is_ok()
@@ -214,7 +216,7 @@ impl State {
         Ok(DONE)
     }
 
-    /// Bars the name, also of somebody who has never signed in.
+    /// Blocks the name from signing in, even if it has never been used.
     pub(crate) fn person_remove(&mut self, entry: &mut Entry, owner: &str) {
         if self.version() < OAUTH {
             return;
@@ -242,7 +244,8 @@ impl State {
         }
     }
 
-    /// The name may be given to another account before these codes expire.
+    /// Removes a user's authorization codes, because the name may go to another account before they
+    /// expire.
     fn remove_codes_of(&mut self, entry: &mut Entry, owner: &str) {
         let codes = self.oauth.codes.values();
         let codes = codes.filter(|code| self.is_same_user(&code.owner, owner));
@@ -251,7 +254,7 @@ impl State {
         }
     }
 
-    /// A name that was removed is free for any account afterwards.
+    /// Lifts a user's removal and blocked grants. A removed name is then free for any account.
     pub(super) fn owner_allow(&mut self, entry: &mut Entry, actor: &str, owner: &str) -> Applying {
         let mut person = self.person(owner).ok_or(CommandResult::NotFound)?.clone();
         let old = self.user_fields(owner);

@@ -10,46 +10,42 @@ use super::tools::ApprovalStatus;
 use crate::command::{Micros, ProposedChange, SecondPerson};
 use crate::times::micros;
 
-/// A change that a second person was asked about.
+/// A request for two-person approval of a change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ChangeRequest {
-    /// What people call it.
     pub id: String,
-    /// What is to change.
     pub change: ProposedChange,
-    /// When it was proposed.
+    /// When the change was proposed.
     #[serde(with = "micros")]
     pub asked: Micros,
-    /// When it ends.
+    /// When the request expires.
     #[serde(with = "micros")]
     pub until: Micros,
-    /// How it stands; an approved one is made.
+    /// `Approved` means that the change has been applied or, for an action, may now be carried out.
     pub status: ApprovalStatus,
-    /// Who approved it; two approvers are on a line each.
+    /// The names of the approvers so far, one per line.
     pub approver: Option<String>,
 }
 
 impl ChangeRequest {
-    /// Who has approved it.
+    /// The users who have approved the change so far.
     pub fn approvers(&self) -> impl Iterator<Item = &str> {
         self.approver.iter().flat_map(|all| all.lines())
     }
 }
 
-/// Who wrote each remembered revision of a policy, oldest first.
+/// The author of each retained revision of a policy, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PolicyAuthors {
     pub(crate) name: String,
     pub(crate) authors: Vec<(u64, String)>,
 }
 
-/// The newest time that the setting was changed without a second person.
+/// A use of break-glass, which changes the two-person setting without approval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokenGlass {
-    /// When.
     #[serde(with = "micros")]
     pub time: Micros,
-    /// Why.
     pub reason: String,
 }
 
@@ -68,7 +64,7 @@ pub(crate) struct FormerText {
     pub(crate) replaced: Micros,
 }
 
-/// Names one row.
+/// Identifies one row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ConsoleRow {
     Change(String),

@@ -11,7 +11,7 @@ use crate::command::{CredentialId, GrantId, Micros, ServerId, SignInId, TokenHas
 use crate::text;
 use crate::times::micros;
 
-/// Name of the credential with a person's tokens of the company's provider.
+/// The name of the credential that holds a user's tokens from the identity provider.
 pub const PROVIDER_TOKENS: &str = "oauth:provider";
 
 /// Name of the credential with the tokens for a server.
@@ -20,7 +20,7 @@ pub fn server_tokens(server: &ServerId) -> String {
     format!("oauth:{}", text::server(server))
 }
 
-/// Name of the credential with the secret that the gate has as a client of a server's issuer.
+/// The name of the credential that holds the gateway's OAuth client secret for a server.
 #[must_use]
 pub fn client_secret(server: &ServerId) -> String {
     format!("oauth:{}:client", text::server(server))
@@ -30,61 +30,57 @@ pub(crate) fn is_oauth(name: &str) -> bool {
     name.starts_with("oauth:")
 }
 
-/// Who may sign in for which server, and by which provider.
+/// The SSO rules: the identity provider, and which users may sign in for which servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignInRules {
-    /// The document.
     pub text: String,
-    /// 1 for the first one; every change adds 1.
+    /// Starts at 1, and increases with every change.
     pub revision: u64,
 }
 
-/// One client of one person at one server.
+/// The OAuth tokens of one client under a user's grant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignIn {
-    /// Public handle.
     pub id: SignInId,
-    /// The grant that its calls are made under.
     pub grant: GrantId,
-    /// The proof of the code that began it.
+    /// The `proof` of the authorization code that started the sign-in.
     pub proof: TokenHash,
     /// Hash of the client's id.
     pub client: [u8; 32],
-    /// What the client calls itself; a label, never believed.
+    /// The client's self-reported name, which is never trusted.
     pub client_name: String,
     /// Oldest first; at least one, at most `limits::TOKEN_PAIRS`.
     pub tokens: Vec<TokenPair>,
-    /// When it began.
     #[serde(with = "micros")]
     pub created: Micros,
-    /// When it ends, unless it is refreshed before.
+    /// When the sign-in expires, unless it is refreshed first.
     #[serde(with = "micros")]
     pub ends: Micros,
 }
 
 impl SignIn {
-    /// When it last got tokens.
+    /// When tokens were last issued for this sign-in.
     #[must_use]
     pub fn used(&self) -> Micros {
         self.tokens.last().map_or(self.created, |pair| pair.issued)
     }
 }
 
-/// Until when nobody may begin to renew a credential's tokens. It goes when the value changes.
+/// Keeps other attempts from renewing a credential's tokens for a while. It is deleted when the
+/// credential's value changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewalLease {
-    /// Which credential.
     pub credential: CredentialId,
-    /// 1 for the first try with this value; every other adds 1.
+    /// Counts the attempts to renew the current value, from 1.
     pub number: u64,
-    /// By the log's time.
+    /// When the lease expires, in replicated time.
     #[serde(with = "micros")]
     pub until: Micros,
-    /// The try has failed, so there is no answer to wait for.
+    /// The attempt has failed, so there is no result to wait for.
     pub failed: bool,
 }
 
-/// Names one row.
+/// Identifies one row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum OAuthRow {
     Code(SignInId),

@@ -12,52 +12,49 @@ use crate::command::{
 };
 use crate::times::micros;
 
-/// One call that people are asked about, until it passes or its time is over.
+/// A request to approve one call. It is stored until the call has run or the request expires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApprovalRequest {
-    /// What people call it.
     pub id: String,
-    /// The grant that the call is made under.
     pub grant: GrantId,
-    /// Its first attempt.
+    /// The ID of the call's first attempt.
     pub call: CallId,
-    /// The tool.
     pub tool: String,
-    /// Digest of its parameters.
+    /// The digest of the call's parameters.
     pub digest: [u8; 32],
-    /// The policy that asks.
+    /// The policy that requires the approval.
     pub policy: PolicyDigest,
     /// Hash of the tool's accepted definition.
     pub definition: Option<[u8; 32]>,
-    /// The rows of the rules that ask.
+    /// The rows of the rules that require approval.
     pub rules: Vec<u32>,
-    /// How many must approve.
+    /// The number of approvals needed.
     pub people: u8,
-    /// When it was first attempted.
+    /// When the call was first attempted.
     #[serde(with = "micros")]
     pub asked: Micros,
-    /// When it ends.
+    /// When the request expires.
     #[serde(with = "micros")]
     pub until: Micros,
-    /// Who has approved.
+    /// The users who have approved so far.
     pub approvers: Vec<String>,
-    /// How it stands.
     pub status: ApprovalStatus,
-    /// As in [`crate::command::ExactCall::Sealed`]; empty once it no longer waits.
+    /// The encrypted parameters, as in [`crate::command::ExactCall::Sealed`]. Empty once the
+    /// request is no longer pending.
     pub parts: Vec<Vec<u8>>,
     /// None below [`crate::command::APPROVAL_TERMS`]. In the row it follows all other fields.
     #[serde(skip)]
     pub terms: Option<ApprovalTerms>,
 }
 
-/// What a request has from [`crate::command::APPROVAL_TERMS`] on.
+/// The further fields of an approval request, from [`crate::command::APPROVAL_TERMS`] on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApprovalTerms {
     /// Digest of where, and as whom, the call would run.
     pub target: [u8; 32],
-    /// The call that passed by it, until that has an outcome.
+    /// The in-flight call that is using the approval.
     pub used_by: Option<CallId>,
-    /// What the approver who rejected it tells the agent.
+    /// The message for the agent from the approver who rejected the request.
     pub message: Option<String>,
 }
 
@@ -78,21 +75,21 @@ impl ApprovalRequest {
     }
 }
 
-/// How a request stands.
+/// The status of an approval request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ApprovalStatus {
-    /// More people must approve.
+    /// More approvals are needed.
     Waiting,
-    /// The call passes once.
+    /// The call is allowed once.
     Approved,
-    /// The call is denied until the time is over.
+    /// The call is denied until the request expires.
     Refused,
-    /// What it was asked under has changed. The next attempt is judged anew.
+    /// Something that the request depends on has changed. The next attempt is evaluated again.
     Void,
 }
 
 impl ApprovalStatus {
-    /// The word for it.
+    /// The name of the status.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -104,7 +101,7 @@ impl ApprovalStatus {
     }
 }
 
-/// The text of a policy that tasks were begun under.
+/// The text of a policy under which tasks were started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TaskPolicy {
     pub(crate) digest: PolicyDigest,
@@ -128,7 +125,7 @@ pub(crate) struct RoleTerms {
     pub(crate) is_from_sso: bool,
 }
 
-/// Names one row.
+/// Identifies one row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ToolRow {
     Inventory(ServerId),

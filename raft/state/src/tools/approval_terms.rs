@@ -17,8 +17,8 @@ use crate::rows::Grant;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
 
 impl Command {
-    /// Whether it can change what [`State::terms_hold`] looks at. Admission checks that in any
-    /// case; this only makes the status of requests true at once, and final.
+    /// Whether this command can change the result of [`State::terms_hold`]. Admission checks the
+    /// terms anyway; this only lets affected requests become void at once, and stay void.
     pub(crate) fn may_void_approvals(&self) -> bool {
         if let Self::Tools(command) = self {
             use ToolCommand::{RolePut, RoleRemove, ServerPut};
@@ -51,7 +51,8 @@ impl State {
         })
     }
 
-    /// Whether the call would run where it was to, and all who approved it still may approve.
+    /// Whether the call would still run against the approved target, and all its approvers may
+    /// still approve.
     pub(super) fn terms_hold(&self, request: &ApprovalRequest, grant: &Grant) -> bool {
         let may_approve = |name: &String| {
             self.staff_member(name).is_some_and(|staff| {
@@ -65,8 +66,9 @@ impl State {
         })
     }
 
-    /// An OAuth account was connected, for one user or for all. It may be another account, which
-    /// the tokens do not show, since each renewal changes them too.
+    /// Voids the approval requests for a server after an OAuth account was connected, for one user
+    /// or for all. It may be a different account, and the tokens cannot show that, because each
+    /// renewal changes them too.
     pub(crate) fn void_requests_at(
         &mut self,
         entry: &mut Entry,

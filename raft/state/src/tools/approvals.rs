@@ -18,26 +18,27 @@ use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ToolRow};
 use crate::rows::{OpenCall, Row};
 use crate::{State, limits, text};
 
-/// The characters of an id: none is easily taken for another.
+/// The characters of a request ID, chosen so that none is easily mistaken for another.
 const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 const ID_CHARS: usize = 6;
 /// An approval that is given late can still be used for this long.
 const USABLE_US: u64 = 15 * 60 * 1_000_000;
 
 impl ApprovalRequest {
-    /// Whether it has arguments of this day, counted from the Unix epoch.
+    /// Whether the request stores arguments from this day, counted from the Unix epoch.
     #[must_use]
     pub fn has_arguments_of(&self, day: u32) -> bool {
         !self.parts.is_empty() && day_of(self.asked) == day
     }
 
-    /// Whether a call has passed by it and has no outcome yet.
+    /// Whether an in-flight call is using this approval.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
         self.terms.as_ref().is_some_and(|of| of.used_by.is_some())
     }
 
-    /// Never longer than the rule's own time.
+    /// Extends the expiry so that a late approval can still be used, by no more than the rule's own
+    /// lifetime.
     fn leave_time_to_call(&mut self, now: Micros) {
         if self.terms.is_some() {
             let time = self.until.0.saturating_sub(self.asked.0).min(USABLE_US);
@@ -75,7 +76,8 @@ impl ToolTables {
 }
 
 impl State {
-    /// All requests, ordered by id. Those whose time is over go with one of the next entries.
+    /// All approval requests, ordered by ID. Expired ones are included until they are
+    /// garbage-collected.
     pub fn requests(&self) -> impl Iterator<Item = &ApprovalRequest> {
         self.tools.requests.values()
     }
@@ -93,7 +95,7 @@ impl State {
             .filter_map(|(_, id)| self.request(id))
     }
 
-    /// Everything that a data key seals, each with the id and version of its place.
+    /// Every value that a data key encrypts, with the ID and version that it is bound to.
     pub fn sealed_values(&self) -> impl Iterator<Item = (CredentialId, u64, &[u8])> {
         let parts = self.requests().flat_map(|request| {
             (0..)
@@ -105,7 +107,7 @@ impl State {
             .chain(parts)
     }
 
-    /// The id for one more request of a grant; none where there is no room for it.
+    /// The ID for a new request of a grant; `None` if a system limit is reached.
     pub(crate) fn next_request_id(&self, grant: GrantId, call: CallId) -> Option<String> {
         let waits = |request: &&ApprovalRequest| {
             request.status == ApprovalStatus::Waiting && self.now() < request.until
@@ -126,7 +128,7 @@ impl State {
         ids.find(|id: &String| has_room && self.request(id).is_none())
     }
 
-    /// Arguments are kept only while somebody has to look at them.
+    /// Stores a request. Its arguments are retained only while it is pending.
     pub(crate) fn request_put(&mut self, entry: &mut Entry, mut request: ApprovalRequest) {
         if request.status != ApprovalStatus::Waiting {
             request.parts.clear();
@@ -134,7 +136,7 @@ impl State {
         entry.touch(Row::Tools(self.tools.insert_request(request)));
     }
 
-    /// A call passes by this request, and no other call can while it is open.
+    /// Assigns the approval to a call. No other call can use it while that call is open.
     pub(crate) fn request_use(&mut self, entry: &mut Entry, id: String, call: CallId) {
         if let Some(mut request) = self.request(&id).cloned()
             && let Some(terms) = &mut request.terms
@@ -223,7 +225,8 @@ impl State {
         Ok(CommandResult::Recorded { first, count: 1 })
     }
 
-    /// Who has approved may still refuse: that can only stop a call.
+    /// Checks that the user may decide on the request. An approver can still reject after
+    /// approving, because that can only stop a call.
     fn may_decide(
         &self,
         person: &str,
@@ -256,7 +259,7 @@ impl State {
         )
     }
 
-    /// Whether all that the request rests on is as it was.
+    /// Whether the grant, policy, tool and terms that the request depends on are unchanged.
     pub(crate) fn is_current(&self, request: &ApprovalRequest) -> bool {
         self.grant(&request.grant).is_some_and(|grant| {
             let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
@@ -269,7 +272,8 @@ impl State {
         })
     }
 
-    /// After a change of one grant, or of what many share. Changing it back revives nothing.
+    /// Voids the outdated requests of one grant or, for `None`, of all grants. Reverting the change
+    /// does not revive them.
     pub(crate) fn void_outdated_requests(&mut self, entry: &mut Entry, of: Option<GrantId>) {
         let is_outdated = |request: &&ApprovalRequest| {
             request.status != ApprovalStatus::Void && !self.is_current(request)
@@ -285,7 +289,8 @@ impl State {
         self.void(entry, outdated);
     }
 
-    /// Deletes the arguments of a grant's day, and says whether there were any.
+    /// Voids the requests that store arguments from a grant's day, and returns whether there were
+    /// any.
     pub(crate) fn erase_requests(&mut self, entry: &mut Entry, grant: GrantId, day: u32) -> bool {
         let of_day: Vec<_> = self
             .requests_of(grant)

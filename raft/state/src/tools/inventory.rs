@@ -24,26 +24,26 @@ use crate::{State, describe, limits, text};
 
 const TOO_LARGE: &str = "too_large: it is over 1 MiB, or its server's tools are over 16 MiB";
 const FORMER_TOO_LARGE: &str = "too_large: it is over 64 KiB, or its server's tools are over 4 MiB";
-/// What a finding begins with that does not quarantine.
+/// The prefixes of informational findings, which do not quarantine a tool.
 const NOTES: [&str; 2] = ["same_name:", "unchecked:"];
 
-/// How a tool stands.
+/// The pinning state of a tool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ToolState {
-    /// It may be called.
+    /// The tool may be called.
     Accepted,
-    /// It may be called, and agents read its accepted texts in place of the listed ones.
+    /// The tool may be called, but agents get its accepted texts instead of the listed ones.
     Reworded,
-    /// It is held: it was never accepted.
+    /// Quarantined: the tool was never accepted.
     New,
-    /// It is held: it was accepted with another definition.
+    /// Quarantined: the tool was accepted with another definition.
     Changed,
-    /// The server does not list it. It may be called only where a policy names it.
+    /// The server does not list the tool. It may be called only if a policy names it.
     Unlisted,
 }
 
 impl ToolState {
-    /// The word for it.
+    /// The state's name in records.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -55,7 +55,7 @@ impl ToolState {
         }
     }
 
-    /// Whether it waits for a person.
+    /// Whether the tool is quarantined.
     #[must_use]
     pub fn is_held(self) -> bool {
         matches!(self, Self::New | Self::Changed)
@@ -67,13 +67,13 @@ fn text_bytes(definition: &Definition) -> usize {
 }
 
 impl Inventory {
-    /// Whether the first list is not over yet at this time.
+    /// Whether the server's first tool list is still incomplete at this time.
     #[must_use]
     pub fn is_in_first_list(&self, now: Micros) -> bool {
         self.first_list_ends.is_none_or(|end| now < end)
     }
 
-    /// How a tool stands that is listed with this hash and shape.
+    /// The state of a tool that is listed with this hash and shape.
     #[must_use]
     pub fn state_of(
         &self,
@@ -82,7 +82,7 @@ impl Inventory {
     ) -> ToolState {
         match (self.on_change, accepted, listed) {
             (OnChange::Note, ..) | (_, Some(_), None) => ToolState::Accepted,
-            // A server that has never listed anything has nothing to be held to.
+            // A server that has never listed its tools has nothing pinned.
             (_, None, None) if self.first_list_ends.is_none() => ToolState::Accepted,
             (_, None, _) => ToolState::New,
             (_, Some(accepted), Some((hash, _))) if accepted.hash == hash => ToolState::Accepted,
@@ -109,7 +109,7 @@ impl ToolTables {
         row
     }
 
-    /// Empty ones are removed.
+    /// Stores a tool's variants, or removes the row if they are empty.
     pub(super) fn insert_variants(&mut self, variants: ToolVariants) -> ToolRow {
         let (server, name) = (variants.server, variants.name.clone());
         let all = self.variants.entry(server).or_default();
@@ -126,7 +126,7 @@ impl ToolTables {
 }
 
 impl State {
-    /// How a server's tools are kept. Servers from before inventories only note changes.
+    /// A server's tool pinning state. A server without a stored one only records changes.
     #[must_use]
     pub fn inventory(&self, server: ServerId) -> Inventory {
         let kept = self.tools.inventories.get(&server).copied();
@@ -191,7 +191,8 @@ impl State {
         self.accepted_of(tool).chain(self.waiting_of(tool))
     }
 
-    /// The definition that most needs a review: one that some caller gets, and is not accepted.
+    /// The definition that most needs a review: one that some caller receives, and that is not
+    /// accepted.
     #[must_use]
     pub fn awaited<'s>(&'s self, tool: &'s Tool) -> Option<&'s Definition> {
         let variants = self.variants(tool.server, &tool.name).into_iter();
@@ -207,15 +208,15 @@ impl State {
         awaited.is_some_and(|one| self.state_of(tool, one).is_held())
     }
 
-    /// How a tool stands for callers that get this definition.
+    /// A tool's state for the callers that receive this definition.
     #[must_use]
     pub fn state_of(&self, tool: &Tool, listed: &Definition) -> ToolState {
         let listed = Some((listed.hash, listed.shape));
         self.standing(tool.server, Some(tool), listed).0
     }
 
-    /// How a tool stands that is listed with this hash and shape, and the accepted definition that
-    /// applies to it.
+    /// The state of a tool that is listed with this hash and shape, and the accepted definition
+    /// that applies to it.
     #[must_use]
     pub fn standing<'s>(
         &'s self,
@@ -234,13 +235,13 @@ impl State {
         (inventory.state_of(accepted, listed), accepted)
     }
 
-    /// How a tool stands for callers of which nothing is known, and its accepted definition.
+    /// A tool's state and accepted definition for callers that have no definition of their own.
     #[must_use]
     pub fn pin(&self, server: ServerId, name: &str) -> (ToolState, Option<&Definition>) {
         let tool = self.tool(server, name);
         let offered = tool.and_then(|tool| tool.offered.as_ref());
         let pin = self.standing(server, tool, offered.map(|one| (one.hash, one.shape)));
-        // In a full inventory, the server may well list the name.
+        // If the inventory is full, the server may list a tool that is not stored.
         let has_room = || self.tools.listed.get(&server).map_or(0, BTreeMap::len) < limits::TOOLS;
         if tool.is_none()
             && pin.0 == ToolState::New
@@ -252,7 +253,8 @@ impl State {
         pin
     }
 
-    /// How a tool stands for one grant, and the accepted definition that its calls are held to.
+    /// A tool's state for one grant, and the accepted definition that the grant's calls are checked
+    /// against.
     #[must_use]
     pub fn pin_for(
         &self,
@@ -272,19 +274,19 @@ impl State {
         own.unwrap_or_else(|| self.pin(server, name))
     }
 
-    /// Whether a finding quarantines a tool of a first list. Others are notes.
+    /// Whether a finding quarantines a tool in a first list. Other findings are informational.
     #[must_use]
     pub fn quarantines(&self, finding: &str) -> bool {
         !(self.takes_notes() && NOTES.iter().any(|word| finding.starts_with(word)))
     }
 
-    /// Whether all nodes tell notes from findings that quarantine.
+    /// Whether all nodes distinguish informational findings from those that quarantine.
     #[must_use]
     pub fn takes_notes(&self) -> bool {
         self.version() >= TOOL_VARIANTS
     }
 
-    /// The most bytes of one definition, and of all of a server's.
+    /// The size limits in bytes for one definition, and for all definitions of a server.
     #[must_use]
     pub fn definition_limits(&self) -> (usize, usize) {
         if self.version() >= TOOL_VARIANTS {
@@ -294,7 +296,8 @@ impl State {
         }
     }
 
-    /// What a tool takes of its server's limit. Accepting it never needs more room.
+    /// The bytes that a tool counts towards its server's limit. Accepting the tool never increases
+    /// them.
     fn tool_bytes(&self, tool: &Tool) -> usize {
         let each = self.definitions_of(tool).map(text_bytes);
         if self.version() >= TOOL_VARIANTS {
@@ -349,13 +352,13 @@ impl State {
         }
         match caller.map(|caller| variants.listed_to(caller_digest(&caller.account))) {
             Some(own) => own.map_or(is_common, |own| own == hash),
-            // What a client has found is still to be confirmed for all.
+            // A definition that a client has found still has to be confirmed for all callers.
             None => is_common && !tool.offered.iter().any(|one| variants.is_used(one)),
         }
     }
 
-    /// One hash over what a person has looked at: each tool's definitions that wait for review,
-    /// or else its accepted one. It does not depend on who has listed the tools last.
+    /// One hash over the definitions that a reviewer sees: each tool's pending definitions, or else
+    /// its accepted one. It does not depend on which caller listed the tools last.
     #[must_use]
     pub fn inventory_hash(&self, server: ServerId) -> [u8; 32] {
         let shown = self.tools_of(server).flat_map(|tool| {
@@ -496,7 +499,7 @@ impl State {
             pins.complete(&listed);
         }
         pins.listed(listed, caller, trust);
-        // That one more caller gets a known definition is not worth a record.
+        // Write no record if the only change is that one more caller receives a known definition.
         let is_news = !was_stored || brings_text || old != Some(&pins.tool);
         if is_news && old.is_some() {
             pins.tool.changed = Some(entry.t);
@@ -587,7 +590,7 @@ impl State {
         let first = self.next_index(entry);
         for name in names {
             let tool = self.tool(server, &name).into_iter();
-            // Nobody has seen a definition whose text is not kept.
+            // A definition whose text is not stored cannot have been reviewed.
             let seen = tool.flat_map(|tool| self.waiting_of(tool));
             let seen = seen.filter(|one| one.text.is_some()).map(|one| one.hash);
             for hash in seen
@@ -685,7 +688,8 @@ impl State {
         entry.touch(Row::Tools(ToolRow::Tool(server, name)));
     }
 
-    /// Writes no row where nothing changes: below their version there must be none.
+    /// Writes the row only if it has changed, and never below `TOOL_VARIANTS`, where it must not
+    /// exist.
     fn variants_put(&mut self, entry: &mut Entry, variants: ToolVariants) {
         let stored = self.variants(variants.server, &variants.name);
         let is_same = stored.map_or(variants.is_empty(), |stored| *stored == variants);
@@ -694,7 +698,7 @@ impl State {
         }
     }
 
-    /// Stores a tool, and records how the definition with this hash stands now.
+    /// Stores a tool, and records the current state of the definition whose hash is `news`.
     pub(super) fn pins_put(
         &mut self,
         entry: &mut Entry,

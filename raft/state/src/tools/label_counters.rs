@@ -21,13 +21,13 @@ use crate::rows::{Grant, OpenCall, Row};
 use crate::users::{AccountMove, USER_KEYS, keyed};
 use crate::{GATE_ACTOR, State, describe, limits, text};
 
-/// What one owner has received under one label.
+/// One user's counter for one label.
 #[derive(Debug, Serialize, Deserialize)]
 struct Sum<'a> {
     label: &'a str,
-    /// The size of the book when it began at 0. Calls from before that are not in it.
+    /// The size of the audit log when the counter started from 0. Earlier calls are not included.
     since: u64,
-    /// The hour of the first of `bytes`; the others are the hours before.
+    /// The hour that `bytes[0]` counts. Each further element counts the hour before.
     hour: u64,
     bytes: Vec<u64>,
 }
@@ -99,7 +99,7 @@ impl ToolTables {
             .unwrap_or_default()
     }
 
-    /// Adds the sums of one account to those of another.
+    /// Moves the label counters of one account to another, adding to any that it has.
     fn move_sums(&mut self, entry: &mut Entry, old: Account, new: Account) {
         let Some(packed) = self.sums.get(&old).cloned() else {
             return;
@@ -117,7 +117,8 @@ impl ToolTables {
         self.change_sums(entry, old, Vec::new(), |sum| sum.bytes.clear());
     }
 
-    /// Changes an owner's sums, after adding `fresh` ones for labels that have none.
+    /// Applies `change` to each of a user's counters, after adding those of `fresh` whose labels
+    /// are new.
     fn change_sums(
         &mut self,
         entry: &mut Entry,
@@ -151,7 +152,7 @@ impl ToolTables {
 }
 
 impl State {
-    /// What an owner has received under each label, as of a time.
+    /// The bytes that a user has received under each label, as of `now`.
     #[must_use]
     pub fn seen_by(&self, account: &Account, now: Micros) -> Vec<(&str, u64)> {
         let sums = self.tools.sums_of(account).into_iter();
@@ -160,7 +161,7 @@ impl State {
             .collect()
     }
 
-    /// What an owner has received under one label, as of the log's time.
+    /// The bytes that a user has received under one label, as of the replicated time.
     pub(crate) fn seen_under(&self, account: &Account, label: &str) -> u64 {
         let packed = self.tools.sums.get(account);
         packed.map_or(0, |packed| {
@@ -168,7 +169,7 @@ impl State {
         })
     }
 
-    /// The owner of this name; else the grant without an owner that has this name or id.
+    /// The account of the user with this name, or else of the ownerless grant with this name or ID.
     #[must_use]
     pub fn account_named(&self, name: &str) -> Option<Account> {
         let owned = self
@@ -182,7 +183,7 @@ impl State {
         owned.or(ownerless).map(|grant| self.account_of(grant))
     }
 
-    /// All owners' sums as they are stored, for a restore.
+    /// The label counters of all users in their stored encoding, for a restore.
     pub fn stored_sums(&self) -> impl Iterator<Item = (&Account, &[u8])> {
         self.tools
             .sums
@@ -190,7 +191,8 @@ impl State {
             .map(|(account, packed)| (account, &**packed))
     }
 
-    /// Only admission is bounded: what a call that ran has brought is always counted.
+    /// The system limit that these calls' labels would exceed, if any. Only admission is limited:
+    /// the response of a call that has run is always counted.
     pub(crate) fn sums_bound(&self, grant: &Grant, controls: &[Controls]) -> Option<Bound> {
         let mut labels = controls.iter().flat_map(|of| &of.labels).peekable();
         labels.peek()?;
@@ -211,7 +213,8 @@ impl State {
         (seen.len() >= limits::OWNER_LABELS).then_some(Bound::OwnerLabels)
     }
 
-    /// Adds to the sums of a grant's owner, before the record that tells of it is written.
+    /// Adds to the label counters of a grant's owner. Call it before writing the record that
+    /// reports the bytes.
     pub(crate) fn add_seen(
         &mut self,
         entry: &mut Entry,
@@ -246,7 +249,7 @@ impl State {
             });
     }
 
-    /// Counts text that no outcome will count, with a record that explains the new sums.
+    /// Counts text that no outcome will count, and writes a record that explains the new totals.
     pub(super) fn seen_early(
         &mut self,
         entry: &mut Entry,
@@ -271,7 +274,8 @@ impl State {
         Ok(DONE)
     }
 
-    /// Takes back the 1 of a call that was never sent, unless a review has done so.
+    /// For a call that was never sent, subtracts the 1 that admission added, unless the counter was
+    /// reset since.
     pub(crate) fn refund_seen(&mut self, entry: &mut Entry, open: &OpenCall, labels: &[Label]) {
         let Some(grant) = self.grants.get(&open.grant).filter(|_| !labels.is_empty()) else {
             return;
@@ -364,7 +368,7 @@ impl State {
         }
     }
 
-    /// Removes the rows of owners whose hours have all passed.
+    /// Removes the label counters of users whose counted hours have all expired.
     pub(crate) fn forget_sums(&mut self, entry: &mut Entry) {
         let oldest = self.tools.sums_by_hour.iter().take(limits::FORGET_ROWS);
         let past = oldest.take_while(|(hour, _)| hours_between(*hour, hour_of(entry.t)) == HOURS);
@@ -384,7 +388,7 @@ mod tests {
     const LABELS: [&str; 3] = ["public", "private", "x"];
     const NOW: u64 = 500_000;
 
-    /// Often at the edge of a varint's length.
+    /// Generates amounts that are often near a boundary between varint lengths.
     fn amount() -> impl Strategy<Value = u64> {
         prop_oneof![
             0..3_u64,

@@ -103,7 +103,7 @@ impl State {
             let fields = (describe::digest(Some(&hash)), describe::digest(None));
             let object = (&*text::server(&server), name);
             self.described_record(entry, (actor, "tools_withdraw"), object, &fields);
-            // The record of a tool's state is that of the definition which its callers get.
+            // Record the state of the definition that the tool's callers receive.
             let listed = pins.tool.listed().map(|one| one.hash);
             self.pins_put(entry, pins, listed);
         }

@@ -28,12 +28,12 @@ impl ToolTables {
 }
 
 impl State {
-    /// All people with a role, expired ones included, ordered by name.
+    /// All role assignments, including expired ones, ordered by user name.
     pub fn staff(&self) -> impl Iterator<Item = &Staff> {
         self.tools.staff.values()
     }
 
-    /// The one of them who has this name, in any letter case.
+    /// The role assignment of the user with this name, in any letter case.
     #[must_use]
     pub fn staff_member(&self, person: &str) -> Option<&Staff> {
         self.staff().find(|known| {
@@ -81,7 +81,7 @@ impl State {
         replaces: Option<TokenHash>,
     ) -> Applying {
         within("person", staff.person.len(), limits::NAME_BYTES)?;
-        // With a token of its own, the role would outlast the user's group.
+        // With a token of its own, an SSO role would outlast the user's group membership.
         if self.is_sso_role(&staff.person) {
             return Err(CommandResult::Stale);
         }
@@ -178,7 +178,7 @@ impl State {
         Ok(self.described_record(entry, (actor, "role_put"), (&person, role.name()), &fields))
     }
 
-    /// An expired SSO role makes room: its user gets it back by signing in.
+    /// At the limit, evicts an expired SSO role. Its user gets it back by signing in.
     fn make_room_for_role(&mut self, entry: &mut Entry) -> Result<(), CommandResult> {
         if self.tools.staff.len() < limits::STAFF {
             return Ok(());
@@ -205,7 +205,7 @@ impl State {
         let is_from_sso = self.is_sso_role(from);
         self.role_remove(entry, actor, from);
         staff.person = to.into();
-        // It was within all limits under its former name.
+        // This cannot fail: the role was within all limits under the former name.
         drop(self.store_role(entry, actor, ScopedRole { staff, servers }, is_from_sso));
     }
 

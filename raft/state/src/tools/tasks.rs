@@ -42,19 +42,21 @@ impl ToolTables {
 }
 
 impl State {
-    /// What judges the answers about a task; none where its call had no rules or labels.
+    /// The tool and policy that started a task; `None` if that call had no filtering rules or
+    /// labels.
     #[must_use]
     pub fn task_origin(&self, grant: GrantId, handle: Handle) -> Option<&TaskOrigin> {
         self.tools.tasks.get(&(grant, handle))
     }
 
-    /// The text of a policy that tasks were begun under, unless it had to make room.
+    /// The text of a policy under which tasks were started, unless it was evicted.
     #[must_use]
     pub fn task_policy(&self, digest: &PolicyDigest) -> Option<&str> {
         Some(&self.tools.task_policies.get(digest)?.text)
     }
 
-    /// Hands the task to its grant in the same step, so that it is never without its rules.
+    /// Stores a task's origin and assigns its handle to the grant in one step, so that the task is
+    /// never without its filtering rules.
     pub(super) fn task_put(
         &mut self,
         entry: &mut Entry,

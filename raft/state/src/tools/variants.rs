@@ -14,23 +14,25 @@ use crate::codec::encode;
 use crate::command::{Account, Definition, ListCaller, Micros, ServerId, Tool, ToolVariants};
 use crate::limits;
 
-/// Stands for a definition that there was no room for. Its callers are held until they list again.
+/// The placeholder hash of an evicted definition. The tool is quarantined for its callers until
+/// they list it again.
 pub(super) const DROPPED: [u8; 32] = [0; 32];
 
-/// What a caller is remembered by. A collision would only hold it to another of the definitions.
+/// A short digest that identifies a caller. A collision only checks the caller against another of
+/// the tool's definitions.
 pub(super) fn caller_digest(account: &Account) -> u64 {
     let digest = Sha256::digest(encode(account));
     u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default())
 }
 
 impl Tool {
-    /// The common definition: the one for callers of which nothing else is known.
+    /// The common definition, which applies to all callers that have none of their own.
     #[must_use]
     pub fn listed(&self) -> Option<&Definition> {
         self.offered.as_ref().or(self.accepted.as_ref())
     }
 
-    /// Whether what waits for review, and is no longer listed, has waited long enough.
+    /// Whether the review period for pending definitions that are no longer listed has expired.
     #[must_use]
     pub fn is_review_over(&self, now: Micros) -> bool {
         let since = self.changed.unwrap_or(self.first_seen);
@@ -53,7 +55,7 @@ impl ToolVariants {
         self.accepted.is_empty() && self.waiting.is_empty() && self.callers.is_empty()
     }
 
-    /// The hash of the definition that this caller was last listed, if that is remembered.
+    /// The hash of the definition that this caller last received, if that is stored.
     pub(super) fn listed_to(&self, caller: u64) -> Option<&[u8; 32]> {
         let mut all = self.callers.iter();
         all.find_map(|(hash, callers)| callers.contains(&caller).then_some(hash))
@@ -65,16 +67,16 @@ impl ToolVariants {
     }
 }
 
-/// How a listed definition is to be taken.
+/// Whether a listed definition is accepted without a review, and why.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ListTrust {
-    /// As it stands: it waits, unless it was accepted before.
+    /// The definition needs a review, unless it was accepted before.
     AsStored,
-    /// It is accepted, as part of a first list.
+    /// Accepted as part of a first list.
     First,
-    /// It is accepted, because its hash was set in advance.
+    /// Accepted because its hash was set in advance.
     Pinned,
-    /// It is accepted, as is every change of this server's tools.
+    /// Accepted because this server's tool changes are only recorded.
     Always,
 }
 
@@ -138,7 +140,7 @@ impl ToolPins {
         if let Some(digest) = digest {
             variants.callers.entry(hash).or_default().push(digest);
         }
-        // A change that is followed by another one before its review needs none any more.
+        // A pending definition that is superseded before its review no longer needs one.
         if let Some(previous) = previous.filter(|previous| !is_accepted && *previous != hash)
             && !variants.callers.contains_key(&previous)
         {
@@ -165,8 +167,9 @@ impl ToolPins {
         });
     }
 
-    /// The gateway's own list has changed to this definition, so the server has changed for all.
-    /// Only callers that wait for the review of another definition go on waiting for that.
+    /// Called when the gateway's own list has changed to this definition, which means that the
+    /// server has changed for all callers. Only callers with another pending definition are
+    /// retained.
     fn forget_callers_outdated_by(&mut self, hash: &[u8; 32]) {
         let Self { tool, variants } = self;
         let waiting = || tool.offered.iter().chain(&variants.waiting);
@@ -174,7 +177,7 @@ impl ToolPins {
         variants.callers.retain(|own, _| waits(own));
     }
 
-    /// Accepts a definition that waits. What was accepted before stays so.
+    /// Accepts a pending definition. Definitions that were accepted before stay accepted.
     pub(super) fn accept(&mut self, hash: &[u8; 32]) {
         let Self { tool, variants } = self;
         if let Some(offered) = tool.offered.take_if(|one| one.hash == *hash) {
@@ -210,7 +213,7 @@ impl ToolPins {
         waiting.retain(|one| callers.contains_key(&one.hash));
     }
 
-    /// Drops the oldest of what is over a limit, unused definitions first.
+    /// Evicts the oldest definitions and callers that are over a limit, unused definitions first.
     pub(super) fn trim(&mut self) {
         let Self { tool, variants } = self;
         let callers = &mut variants.callers;

@@ -1,4 +1,4 @@
-//! The directory of users: who has a name now, who had it before, and whose each grant was.
+//! The directory of users: the present and former holders of each name, and each grant's user.
 //!
 //! Grants, roles, credentials and counters are stored under their user's present name, and move
 //! with a rename. Every question about the past goes through the user's ID.
@@ -150,7 +150,7 @@ impl State {
         self.directory.grants.get(grant)
     }
 
-    /// The same for all grants, ordered by ID.
+    /// The name and user of every grant, including deleted ones, ordered by ID.
     pub fn grant_histories(&self) -> impl Iterator<Item = &GrantHistory> {
         self.directory.grants.values()
     }
@@ -172,7 +172,8 @@ impl State {
         ("user_id", id.unwrap_or_default())
     }
 
-    /// The name's holder. A free name goes to the account's user, or else to a new one.
+    /// Returns the ID of the name's holder. A free name goes to the SSO account's user, or else to
+    /// a new user.
     pub(crate) fn register_user(
         &mut self,
         entry: &mut Entry,

@@ -43,7 +43,7 @@ impl State {
         let former = self.user_named(from).map(|user| user.former_names.len());
         within("former names", former.unwrap_or(0), limits::FORMER_NAMES)?;
         if let Some(id) = self.release_name(entry, from) {
-            // A user who has nothing left but ended grants gives the name up.
+            // If the new name's holder has only revoked grants left, that user gives the name up.
             self.release_name(entry, to);
             self.give_name(entry, id, to);
         }

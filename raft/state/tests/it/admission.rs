@@ -97,7 +97,7 @@ fn a_dead_grant_gets_401_and_one_deny_auth_never_an_intent() {
         let mut world = World::hourly(9);
         make(&mut world);
         let before = world.records().len();
-        // Before its revisions are looked at: these are stale as well.
+        // The call's revisions are stale too, but the grant's validity is checked first.
         assert_eq!(
             ask(&mut world, 1, vec![charge(0, 1)]),
             CommandResult::Unauthorised(why)
@@ -330,7 +330,8 @@ fn a_counter_charged_twice_by_one_call_counts_both() {
 
 #[test]
 fn scopes_share_a_counter_with_exactly_those_they_name() {
-    // Two grants of one owner, one of another, one without, and one whose owner is spelt like it.
+    // Two grants of one owner, one of another, one without an owner, and one whose owner's name
+    // equals the ownerless grant's ID.
     let id = |n: u8| {
         GrantId([
             b"grant000000"[0],
@@ -559,7 +560,7 @@ fn a_batch_with_a_denial_runs_nothing_and_costs_nothing() {
             ElementResult::NotRun(call) => (*call, None),
         })
         .collect();
-    // The third is judged on top of the first: together they would pass the max.
+    // The third call is charged on top of the first, and together they would exceed `max`.
     assert_eq!(
         told,
         [
@@ -629,7 +630,7 @@ fn open_calls_of_a_grant_have_a_bound() {
     assert_eq!((world.records().len(), world.used()), (before, 0));
     let last = world.one(Command::Intent(intent(vec![id(full)])));
     assert!(matches!(last, CommandResult::Admitted(_)));
-    // A denial opens nothing, so it passes.
+    // A denial opens no call, so the limit does not apply to it.
     let denied = world.one(Command::Intent(intent(vec![deny(200, Cause::Default)])));
     assert!(matches!(denied, CommandResult::Denied(_)), "{denied:?}");
 }

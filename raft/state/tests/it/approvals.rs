@@ -1,4 +1,4 @@
-//! What an approval rests on, and for how long it can be used.
+//! Which changes void an approval, and how long an approval can be used.
 
 use smallvec::smallvec;
 
@@ -54,7 +54,8 @@ impl World {
         }));
     }
 
-    /// Makes call `id`, which a rule asks about for so many hours. None: it is admitted.
+    /// Makes call `id` under a rule whose approval requests last `hours`. Returns `None` if the
+    /// call is admitted.
     fn attempt(&mut self, id: u8, arguments: u8, hours: u32) -> Option<Denial> {
         let controls = Controls {
             open: smallvec![OpenRule {
@@ -134,7 +135,7 @@ fn an_approval_ends_with_any_change_of_what_it_rested_on() {
         }),
         ("the role expires", false, |world| world.wait(25 * HOUR)),
     ];
-    // Also for an approval that the version before has stored.
+    // The same must hold for an approval that was stored under the previous cluster version.
     for version in [SERVER_OPTIONS, APPROVAL_TERMS] {
         for (what, passes, change) in changes {
             let mut world = office(version);

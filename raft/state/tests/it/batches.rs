@@ -1,4 +1,4 @@
-//! Each batch once, whatever arrives.
+//! Batch deduplication, and the rejection of invalid batches.
 
 use crate::world::{World, allow, charge, intent};
 use tollbook_state::codec::{CodecError, encode_batch, encode_batch_of, encode_command};
@@ -46,7 +46,7 @@ fn batches_of_one_boot_may_come_out_of_order() {
         let effects = world.batch(&batch(at(sequence), call));
         assert_eq!(effects.receipts.is_some(), new, "{sequence}");
     }
-    // 6 was never seen, but is 64 behind: nobody can tell any more.
+    // 6 was never seen, but it is 64 behind, outside the deduplication window.
     assert!(world.batch(&batch(at(6), 6)).receipts.is_none());
     assert!(world.batch(&batch(at(7), 7)).receipts.is_some());
     let other_boot = BatchId { boot: 8, ..at(5) };
@@ -57,7 +57,7 @@ fn batches_of_one_boot_may_come_out_of_order() {
 fn boots_of_a_node_are_remembered_up_to_a_bound_the_oldest_forgotten_first() {
     let mut world = World::hourly(999);
     let keep = u64::try_from(limits::BOOTS_PER_NODE).unwrap();
-    // Boot numbers are random: age is when they were first seen.
+    // Boot IDs are random, so a boot's age is determined by when it was first seen.
     let boot = |n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let place = |n| BatchId {
         node: 3,

@@ -1,4 +1,4 @@
-//! The log's time.
+//! The replicated time, and the genesis command.
 
 use crate::world::{GRANT, SECOND, World, allow, charge, genesis, intent, node_start};
 use tollbook_state::command::{Command, Micros};

@@ -45,7 +45,7 @@ struct Token {
     refusals: u32,
 }
 
-/// Everything that ever happened, as far as the answers depend on it.
+/// A reference model with the full history that the results depend on.
 #[derive(Default)]
 struct Oracle {
     tokens: BTreeMap<u8, Token>,
@@ -73,7 +73,7 @@ impl Oracle {
         self.ever.contains(&node) && !self.members.contains(&node)
     }
 
-    /// What a join comes to, and whether it is recorded.
+    /// The expected result of a join, and whether it is recorded.
     fn join(&mut self, token: u8, name: &str, forged: bool, now: u64) -> (CommandResult, bool) {
         let keep = limits::JOIN_TOKEN_KEEP_US;
         self.tokens.retain(|_, token| now < token.expires + keep);
@@ -117,7 +117,7 @@ impl Oracle {
         (CommandResult::Joined { node }, true)
     }
 
-    /// The refusal of a version, if there is one.
+    /// The expected rejection of a version, if a member does not support it.
     fn deaf(&self, version: u16) -> Option<CommandResult> {
         let speaks = |node: &u32| self.newest(*node).map_or(0, |(_, _, speaks)| speaks);
         let deaf = self.members.iter().find(|node| speaks(node) < version);
@@ -156,12 +156,12 @@ impl Pair {
         }
     }
 
-    /// The log's time of the next batch.
+    /// The replicated time that the next batch will have.
     fn next_time(&self) -> u64 {
         self.world.clock.max(self.world.state.now().0) + 1
     }
 
-    /// That many records came.
+    /// Asserts that exactly `count` new records were written.
     fn recorded(&mut self, count: usize) {
         self.records += count;
         assert_eq!(self.world.records().len(), self.records);

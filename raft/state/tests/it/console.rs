@@ -1,4 +1,4 @@
-//! Second persons, former texts and tickets: races, bounds, and the stored bytes.
+//! Two-person approval, policy history and tickets: races, limits, and the stored bytes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Sealed day keys: on disk, erased, pruned, and migrated from plaintext.
+//! Encrypted day keys: on disk, erased, pruned, and migrated from plaintext.
 
 use std::collections::BTreeMap;
 

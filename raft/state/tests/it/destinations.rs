@@ -133,7 +133,8 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// A sealed log that is two days old and retained for one, and the time of its records.
+/// A checkpointed audit log that is two days old with a retention of one day, and the time of its
+/// records.
 fn old_log() -> (World, Micros) {
     let mut world = World::of_version(DESTINATIONS);
     world.run(vec![retention(Some(DAY)), Command::Seal]);

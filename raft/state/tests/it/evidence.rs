@@ -1,4 +1,4 @@
-//! What the book says beside calls and changes.
+//! Audit records other than calls and changes: erasure, census, pruning, tool lists and access.
 
 use serde_json::json;
 

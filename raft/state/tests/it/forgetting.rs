@@ -1,5 +1,5 @@
-//! What nothing needs any more goes, a bounded number of rows with each entry; and in clusters of
-//! older programs nothing of this happens, so that all members hold the same.
+//! Garbage collection removes a bounded number of expired rows with each entry. It is off in older
+//! cluster versions, so that all members have the same state.
 
 use serde_json::json;
 
@@ -17,7 +17,7 @@ use tollbook_state::{
 
 const DAY: u64 = 24 * HOUR;
 
-/// The next entry is stamped with that time.
+/// Makes `t` the next entry's timestamp.
 fn set_clock(world: &mut World, t: u64) {
     world.clock = t - 1;
 }
@@ -30,7 +30,7 @@ fn revoke() -> Command {
     }
 }
 
-/// Waits until the grant can be forgotten, but for the last day's census.
+/// Waits until an ended grant can be deleted. It may still need a census.
 fn outlast(world: &mut World) {
     world.wait(limits::GRANT_KEEP_US);
 }
@@ -42,7 +42,7 @@ fn asked_back(call: u8, asks: Handle) -> Command {
     Command::OutcomeAsks { outcome, asks }
 }
 
-/// The next round of a call that costs so much.
+/// The next round of a call, with a charge of `amount`.
 fn round(call: u8, amount: u64, resumes: Handle) -> Command {
     Command::IntentFrom(IntentFrom {
         resumes: Some(resumes),
@@ -160,7 +160,7 @@ fn a_grant_is_forgotten_a_while_after_it_ended_with_all_that_is_its_own() {
     world.check_objects();
     let refused = world.one(Command::Intent(intent(vec![allow(3, vec![])])));
     assert_eq!(refused, CommandResult::Unauthorised(Unauthorised::Unknown));
-    // A late outcome would have a number that nobody counts any more.
+    // A late outcome is rejected, because the grant's record counter is gone.
     let late = world.one(outcome(unknown, Status::Ok, false));
     assert_eq!(late, CommandResult::NotOpen);
     assert_eq!(world.state.gs(&GRANT), 0);
@@ -193,7 +193,7 @@ fn an_expired_grant_is_forgotten_too_and_one_that_was_prolonged_is_not() {
     world.wait(60 * DAY);
     world.one(Command::Seal);
     assert!(world.state.grant(&GRANT).is_none());
-    // Its label is free again, and so is its server.
+    // The grant's label and server can be used again.
     let other = GrantPut {
         grant: GrantId(*b"grant0000002"),
         ..put(0, None)
@@ -247,7 +247,7 @@ fn keys_of_days_go_with_the_records_that_they_open() {
     assert_eq!(world.state.plain_day_keys().len(), 3);
     world.one(Command::Seal);
     let left: Vec<u32> = world.state.days_with_keys(GRANT).collect();
-    // A call that began before midnight has its record after it.
+    // Yesterday's key stays: a call that began before midnight can have a record after midnight.
     assert_eq!(left, [today - 1, today]);
     let again = State::load(world.rows.clone().into_iter()).unwrap();
     assert_eq!(again, world.state);
@@ -273,7 +273,7 @@ fn a_call_that_the_server_asks_back_about_is_charged_once_over_all_its_rounds() 
     world.one(asked_back(3, second));
     assert_admitted(&world.one(round(4, 9, second)));
     assert_eq!(world.used(), 0);
-    // Who answers twice has made two calls.
+    // Resuming the same round twice counts as a new call.
     assert_admitted(&world.one(round(5, 9, second)));
     assert_eq!(world.used(), 9);
     assert_denied(&world.one(round(6, 1, first)));
@@ -289,7 +289,7 @@ fn a_round_that_costs_more_is_charged_the_rest() {
     assert_admitted(&world.one(round(3, 9, asks)));
     assert_eq!(world.last()["reservations"][0]["amount"], 5);
     assert_eq!(world.used(), 9);
-    // What never reached the server gives back what both rounds reserved.
+    // A call that never reached the server gets the reservations of both rounds refunded.
     assert!(RECORDED(&world.one(outcome(
         call(3),
         Status::NotSent,

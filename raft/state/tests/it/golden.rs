@@ -1,6 +1,6 @@
-//! The encodings of today, byte for byte: what a later version must still read.
+//! Golden files of the current encodings, which later versions must still decode.
 //!
-//! A command or row without its file fails and says how to write it.
+//! If a command or row has no file, the test fails and says how to write it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -129,7 +129,7 @@ fn newest(actor: &str) -> impl Iterator<Item = (&'static str, Command)> + use<> 
         .chain(oauth::commands())
 }
 
-/// From `EVIDENCE` on.
+/// The commands that `EVIDENCE` introduced.
 fn evidence(actor: &str) -> [(&'static str, Command); 7] {
     let (actor, grant, day) = (actor.to_owned(), GRANT, 20_781);
     let element = allow(3, vec![]);
@@ -185,7 +185,7 @@ fn evidence(actor: &str) -> [(&'static str, Command); 7] {
     ]
 }
 
-/// From `LASTING` on.
+/// The commands that `LASTING` introduced.
 fn lasting(actor: &str) -> [(&'static str, Command); 4] {
     let element = allow(3, vec![charge(0, 1)]);
     let ended = Outcome {
@@ -234,7 +234,7 @@ fn lasting(actor: &str) -> [(&'static str, Command); 4] {
     ]
 }
 
-/// From `VAULT` on.
+/// The commands that `VAULT` introduced.
 fn vaulted(actor: &str) -> Vec<(&'static str, Command)> {
     let actor = || actor.to_owned();
     let outcome = ended(call(3), Status::Ok);
@@ -335,7 +335,7 @@ fn cluster_commands(actor: String) -> [(&'static str, Command); 9] {
     ]
 }
 
-/// Servers that are reached otherwise than by plain HTTP.
+/// Commands for the server variants other than plain `Http`.
 fn servers(actor: &str) -> [(&'static str, Command); 4] {
     [
         (
@@ -509,7 +509,7 @@ fn every_command_is_read_as_it_was_written() {
     }
 }
 
-/// One row of each kind, but for the audit head inside the meta row, whose bytes are not ours.
+/// One row of each kind. The meta row has no audit head, because another crate owns that encoding.
 fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     let names = BTreeMap::from([
         (b'c', "counter"),
@@ -623,7 +623,7 @@ fn lasting_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     let [_, (_, asked_back), (_, prune), _] = lasting("admin");
     world.one(asked_back);
     world.one(prune);
-    // Looks at all keys but one.
+    // This entry sweeps all day keys but one, so the sweep row remains.
     world.one(Command::Seal);
     let names = BTreeMap::from([(b'a', "round"), (b'v', "sweep")]);
     let rows = world.rows.into_iter();

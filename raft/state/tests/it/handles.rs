@@ -1,4 +1,4 @@
-//! What servers gave to whom.
+//! Ownership of the handles that servers issue to grants.
 
 use crate::world::{GRANT, World};
 use tollbook_state::command::{Command, GrantId, HANDLES, Handle};

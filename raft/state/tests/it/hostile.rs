@@ -1,4 +1,4 @@
-//! Bytes that nobody sound wrote: no panic, no effect on what they do not own.
+//! Malformed batches and rows cause no panic, and have no effect on unrelated state.
 
 use proptest::collection::vec;
 use proptest::prelude::{any, proptest};
@@ -77,7 +77,7 @@ proptest! {
             bytes[at] = byte;
         }
         world.batch(&bytes);
-        // As another boot: the edit may have used up the sequence numbers of this one.
+        // Use another boot ID, because the edit may have used up this boot's sequence numbers.
         world.boot = u64::MAX;
         world.one(Command::Settle { before: Micros(u64::MAX) });
     }

@@ -11,7 +11,7 @@ const PUT: CommandResult = CommandResult::Put {
     changed: true,
 };
 
-/// Node 1 is the cluster, and token 1 is there.
+/// A cluster of node 1, with join token 1.
 fn world() -> World {
     let mut world = World::hourly(9);
     world.membership(&members(&[1]));
@@ -118,11 +118,11 @@ fn each_refusal_has_its_reason() {
         world.of_kind("admin").last().unwrap()["action"],
         "join_token_put"
     );
-    // Long after, nobody knows it any more.
+    // Long after its expiry, the token is deleted.
     world.wait(limits::JOIN_TOKEN_KEEP_US);
     assert_eq!(refused(&ask(&mut world, 1, "n2")), JoinRefusal::Unknown);
     assert_eq!(world.state.join_tokens().count(), 0);
-    // A used one, too, is known to who holds it only.
+    // A used token also reveals its state only to a caller with the right hash.
     let mut world = self::world();
     ask(&mut world, 1, "n2");
     assert_eq!(

@@ -1,4 +1,5 @@
-//! The state from outside: every entry is applied twice, stored, loaded again and compared.
+//! Black-box tests of the state machine. Every entry is applied to two replicas, stored, loaded
+//! again and compared.
 
 #[cfg(test)]
 mod admission;

@@ -1,5 +1,5 @@
-//! Random commands against an oracle that keeps everything that ever happened and counts it anew
-//! each time. Windows come from a calendar library, not from the state's own arithmetic.
+//! Random commands against an oracle that stores the full history and recomputes each result from
+//! it. Windows come from a calendar library, not from the state's own arithmetic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,19 +23,19 @@ use tollbook_state::{Account, CommandResult, DeniedBy, ElementResult, Unauthoris
 #[derive(Clone, Debug)]
 enum Step {
     Ask(Ask),
-    /// Which of all calls so far, how, and whether it never reached the upstream.
+    /// An index into all calls so far, the status, and whether the call never reached the server.
     End(usize, Status, bool),
     Put(Put),
     Rename {
         server: u8,
         name: u8,
     },
-    /// `off`: how far the revision is off that it names.
+    /// `off` is added to the correct expected revision.
     Revoke {
         grant: u8,
         off: u64,
     },
-    /// Grant, token, overlap, and how far the revision is off.
+    /// Grant, token, overlap, and an offset to add to the correct expected revision.
     Rotate(u8, u8, u64, u64),
     Rule {
         policy: u8,
@@ -85,11 +85,11 @@ struct OracleGrant {
     revoked: bool,
     label: u8,
     token: u8,
-    /// The token before, and until when.
+    /// The previous token and its expiry.
     former: Option<(u8, u64)>,
 }
 
-/// A charge that was made and not given back.
+/// A charge that has not been refunded.
 struct Spent {
     call: CallId,
     account: String,
@@ -152,7 +152,7 @@ fn table(n: u8) -> Vec<LimitRow> {
         .collect()
 }
 
-/// `2026-11-24T10:00` cut to what the window tells apart.
+/// Identifies a window by truncating a time such as `2026-11-24T10:00` to the window's precision.
 fn window_text(window: Window, t: u64) -> String {
     let text = Timestamp::from_microsecond(i64::try_from(t).unwrap())
         .unwrap()
@@ -231,7 +231,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// What an intent comes to.
+    /// The expected result of an intent.
     fn ask(&mut self, intent: &Intent, node: u32, boot: u64) -> String {
         if let Err(why) = self.live(intent.grant) {
             return format!("unauthorised {why:?}");
@@ -350,7 +350,7 @@ fn told(result: &CommandResult) -> String {
 struct Pair {
     world: World,
     oracle: Oracle,
-    /// All that were ever asked for.
+    /// The IDs of all calls so far.
     calls: Vec<CallId>,
     starts: u64,
 }
@@ -655,7 +655,7 @@ impl Pair {
 
     fn start(&mut self, node: u32, boot: u64) {
         (self.world.node, self.world.boot) = (node, boot);
-        // Each start is the newest: `cluster.rs` has the others.
+        // Each start has a higher count. `cluster.rs` tests the other cases.
         self.starts += 1;
         self.check(node_start(self.starts), |oracle| {
             let closed = oracle.close(|open| open.node == node && open.boot != boot);

@@ -1,4 +1,4 @@
-//! Nodes that start, lead, go, and what all of them understand.
+//! Node starts, leader changes, removals, and the cluster version.
 
 use crate::world::{HOUR, SECOND, World, charge, limit, members, node_start};
 use tollbook_state::command::{Command, Micros, Scope, Window};
@@ -54,10 +54,10 @@ fn a_start_that_is_not_the_newest_is_refused_and_recorded_once_a_boot() {
     );
     assert!(world.state.open_call(&open).is_some(), "its calls go on");
     assert_eq!(world.state.starts(2), Some((5, 7)));
-    // The same start again is the same start.
+    // Repeating the same start writes no record.
     let again = at(&mut world, 2, 7, node_start(5));
     assert!(matches!(again, CommandResult::Recorded { count: 0, .. }));
-    // Of the refused boots a bounded number is remembered.
+    // Only a bounded number of rejected boots is stored.
     for boot in 100..140 {
         at(&mut world, 2, boot, node_start(1));
     }
@@ -189,7 +189,7 @@ fn the_version_rises_when_every_member_speaks_it_and_never_falls() {
     };
     assert_eq!(world.one(raise(1)), stays);
     assert_eq!(world.one(raise(2)), stays);
-    // An older program on a member may not come back.
+    // A member cannot restart with an older binary.
     let cluster = 2;
     let old = CommandResult::Rejected(Rejection::Speaks { cluster });
     assert_eq!(at(&mut world, 2, 8, speaks(2, 1)), old);
@@ -298,14 +298,15 @@ fn a_change_of_the_log_key_is_a_record_and_begins_a_segment() {
     assert_eq!(world.last()["former"], "second");
 }
 
-/// Leaders whose clocks disagree take turns: the log's time only grows, a window that is over
-/// stays over, and nothing is counted twice.
+/// When leaders with different clocks take turns, the replicated time only increases, an ended
+/// window never reopens, and nothing is counted twice.
 #[test]
 fn time_and_windows_never_go_back_across_leaders() {
     let minute = vec![limit("calls", Window::Minute, Scope::Grant, 2)];
     let mut world = World::with_limits(minute);
     let begin = world.state.now().0;
-    // (term, leader, its clock ahead of the first's): each takes over within the minute before.
+    // (term, leader, offset of its clock from the first leader's). Each takes over within the
+    // previous leader's last window.
     let leaders = [
         (1, 1, 0),
         (2, 2, 90 * SECOND),

@@ -1,4 +1,4 @@
-//! Sign-ins and leases, in the orders that only the log can put things in.
+//! Sign-ins and leases, under command orders that only races in the Raft log produce.
 
 use std::collections::BTreeMap;
 
@@ -106,7 +106,7 @@ fn failed(lease: u64, unanswered: bool) -> OAuthCommand {
     }
 }
 
-/// What leaves one row of each kind, with the sign-in 0.
+/// Commands that create one row of each kind, including sign-in 0.
 fn beginning() -> [(&'static str, OAuthCommand); 8] {
     let subject = Subject {
         issuer: "https://login.example".into(),
@@ -158,7 +158,7 @@ fn beginning() -> [(&'static str, OAuthCommand); 8] {
     ]
 }
 
-/// One of each.
+/// An example of each OAuth command.
 pub(crate) fn commands() -> BTreeMap<&'static str, Command> {
     let actor = || "admin".to_owned();
     let rest = [
@@ -222,7 +222,7 @@ fn world() -> World {
     world
 }
 
-/// One of each kind.
+/// An example of each kind of OAuth row.
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
     let names = [
         "code",
@@ -287,7 +287,7 @@ fn one_node_has_the_lease_and_the_pauses_double_up_to_a_minute() {
             )
         })
     };
-    // Its answer may still come.
+    // The issuer's response may still arrive, so the lease runs for its full time.
     world.one(failed(1, true).into());
     assert_eq!(waited(&mut world), Some(10));
     for (lease, seconds) in (2..).zip([2, 4, 8, 16, 32, 60, 60]) {
@@ -298,7 +298,7 @@ fn one_node_has_the_lease_and_the_pauses_double_up_to_a_minute() {
         world.one(failed(lease, false).into());
         assert_eq!(waited(&mut world), Some(seconds));
     }
-    // Whatever a slow node has to say of the old value counts no more.
+    // After a renewal, a slow node's commands about the old value have no effect.
     let all = commands();
     assert!(RECORDED(&world.one(all["renewed"].clone())));
     let late = world.run(

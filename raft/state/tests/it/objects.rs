@@ -1,4 +1,4 @@
-//! Servers, policies, grants, and counted refusals.
+//! Servers, policies, grants, and counts of rejected requests.
 
 use crate::world::{
     DIGEST, GRANT, SERVER, World, allow, grant_put, intent, limit, policy_put, server_put,

@@ -1,4 +1,4 @@
-//! How calls end: one story for each way.
+//! Call outcomes: one scenario for each way in which a call can end.
 
 use crate::world::{
     HOUR, RECORDED, SECOND, World, allow, call, charge, intent, node_start, outcome, outcome_cause,
@@ -21,8 +21,8 @@ fn an_outcome_keeps_the_quota_whatever_the_upstream_said() {
     for (status, text) in kept {
         let mut world = World::hourly(1);
         let call = world.admit(1, vec![charge(0, 1)]);
-        // The proposer's word alone gives nothing back: but for a connection that failed the
-        // status must allow it too.
+        // `never_reached` alone refunds nothing: the status must allow it too. Of these statuses,
+        // only `UpstreamDown` does.
         let never_reached = status != Status::UpstreamDown;
         assert!(RECORDED(&world.one(outcome(call, status, never_reached))));
         assert_eq!(world.used(), 1, "{text}");
@@ -155,7 +155,7 @@ fn unknown_after_unknown_says_nothing() {
     assert_eq!(world.last()["late"], true);
 }
 
-/// A program of before would not remember the call, so its state would be another.
+/// An older binary would not remember the detached call, so its state would diverge.
 #[test]
 fn what_a_server_delivers_after_all_is_recorded_once_all_members_know_of_it() {
     let detached = |world: &mut World| {
@@ -333,7 +333,7 @@ fn an_outcome_says_what_made_it_so_from_a_version_on() {
     let one = world.admit(1, vec![]);
     assert!(RECORDED(&world.one(outcome_cause(one, "reply_too_large"))));
     assert_eq!(world.last()["cause"], "reply_too_large");
-    // Whatever a proposer sends, the record holds a bounded part of it.
+    // A long cause is truncated in the record.
     let two = world.admit(2, vec![]);
     assert!(RECORDED(&world.one(outcome_cause(two, &"x".repeat(5000)))));
     assert!(world.last()["cause"].as_str().unwrap().len() <= 128);

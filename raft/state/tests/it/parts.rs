@@ -97,7 +97,7 @@ fn prefixes(world: &World) -> Vec<String> {
     parts.map(|(prefix, _)| prefix.into()).collect()
 }
 
-/// A call under the grant as it is now.
+/// A call under the grant's current revision.
 fn call(world: &World, grant: GrantId, id: u8) -> Command {
     let known = world.state.grant(&grant).unwrap();
     Command::Intent(Intent {

@@ -1,4 +1,4 @@
-//! Quotas over time: windows roll one by one, at their edges, and never back.
+//! Quotas over time: each window rolls over at its boundary, and never rolls back.
 
 use crate::world::{
     DIGEST, HOUR, SECOND, START, World, allow, charge, counter, grant_put, intent, limit, members,
@@ -29,7 +29,7 @@ fn denied_by(result: CommandResult) -> DeniedBy {
     }
 }
 
-/// The next entry is stamped with that time.
+/// Makes `t` the next entry's timestamp.
 fn set_clock(world: &mut World, t: u64) {
     world.clock = t - 1;
 }
@@ -80,7 +80,7 @@ fn a_stamp_from_before_the_edge_counts_in_the_window_after_it() {
     world.admit(1, vec![charge(0, 1)]);
     set_clock(&mut world, START + HOUR);
     world.admit(2, vec![charge(0, 1)]);
-    // A leader whose clock is behind: neither the old window's room nor a fresh one.
+    // A leader whose clock is behind neither reopens the old window nor starts a new one.
     set_clock(&mut world, START + HOUR - 10 * SECOND);
     let back = ask(&mut world, 3, vec![charge(0, 1)]);
     assert_eq!(denied_by(back), DeniedBy::Limit(0));
@@ -130,7 +130,7 @@ fn a_new_token_and_a_new_policy_of_that_name_reset_nothing() {
     assert_eq!(denied_by(result), DeniedBy::Limit(0));
 }
 
-/// A cluster whose one node speaks version 2.
+/// A cluster of version 2 with one node.
 fn at_version_2(max: u64) -> World {
     let mut world = World::hourly(max);
     world.membership(&members(&[1]));
@@ -158,7 +158,7 @@ fn what_another_log_has_used_counts_and_no_counter_goes_down() {
     assert!(matches!(taken, CommandResult::Recorded { count: 1, .. }));
     assert_eq!(world.last()["action"], "counters_put");
     world.admit(1, vec![charge(0, 1)]);
-    // The same again, as after a lost answer.
+    // Repeat the command, as after a lost response.
     take_over(&mut world, vec![counter("calls", 7)]);
     assert_eq!(world.used(), 8);
     world.admit(2, vec![charge(0, 1)]);

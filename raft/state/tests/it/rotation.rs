@@ -1,4 +1,4 @@
-//! A grant's name and tokens, and changes that name the revision they were made on.
+//! A grant's name and tokens, and changes with an expected revision.
 
 use crate::world::{DIGEST, GRANT, HOUR, SERVER, World, grant_put, policy_put, server_put};
 use tollbook_state::command::{
@@ -30,7 +30,7 @@ fn revoke(expected: Option<u64>) -> Command {
     }
 }
 
-/// The current token and the one that is valid beside it, by their bytes.
+/// The first byte of the current token's hash, and of the former token's while that is valid.
 fn tokens(world: &World) -> (u8, Option<u8>) {
     let grant = world.state.grant(&GRANT).unwrap();
     let former = grant.former_at(world.state.now());
@@ -124,7 +124,7 @@ fn no_two_grants_that_are_not_revoked_share_a_label() {
         SECOND_GRANT
     );
     assert!(world.state.grant_by_label("other").is_none());
-    // A revoked grant gives its label away; an expired one can be extended, so it keeps it.
+    // Revoking a grant frees its label. An expired grant can be extended, so it keeps its label.
     world.one(revoke(None));
     assert!(world.state.grant_by_label("main").is_none());
     assert_eq!(world.one(second("main", 2)), put(3, true));

@@ -1,4 +1,4 @@
-//! Seals, frames and membership.
+//! Seal records, frames and membership.
 
 use crate::world::{World, allow, charge, deny, intent, members, outcome};
 use tollbook_state::codec::encode_batch;
@@ -34,7 +34,7 @@ fn a_seal_is_alone_in_its_frame_and_names_what_to_sign() {
     let lines: Vec<&str> = body.lines().collect();
     assert_eq!((lines.len(), lines[0]), (3, "example.com/tollbook/0"));
     assert_eq!(lines[1], sealed.size.to_string());
-    // Each command is pointed at the frame that holds its own record.
+    // Each result refers to the frame that holds its own record.
     let CommandResult::Admitted(calls) = &results[0] else {
         panic!("admitted")
     };
@@ -90,8 +90,8 @@ fn from_version_two_on_the_states_digest_stands_before_each_seal() {
     assert_ne!(told[0]["digest"], told[1]["digest"]);
 }
 
-/// A counter that one node has lost changes no record until a call is admitted that the others
-/// deny. The digest tells at the next seal.
+/// If one node loses a counter, no record differs until it admits a call that the others deny. The
+/// state digest exposes the divergence at the next checkpoint.
 #[test]
 fn a_state_that_is_another_seals_another_root() {
     for (mut world, found) in [(World::hourly(9), false), (World::digesting(), true)] {

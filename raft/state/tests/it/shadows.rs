@@ -1,4 +1,4 @@
-//! Shadow policies: their life, and what intents record of them.
+//! Shadow policies: their life cycle, and their decisions in intent records.
 
 use serde_json::{Value, json};
 

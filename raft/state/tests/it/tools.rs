@@ -1,4 +1,5 @@
-//! Tool control where stories do not reach: races, refunds, bounds, and the stored bytes.
+//! Tool control cases that scenario tests do not reach: races, refunds, limits, and the stored
+//! bytes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -343,7 +344,8 @@ fn a_grant_has_32_requests_waiting_and_they_go_when_their_time_is_over() {
     assert_eq!(world.state.requests().count(), 0);
 }
 
-/// Entries of earlier programs stand in logs, and nodes of two versions read each other's.
+/// Raft logs contain entries from older binaries, and nodes of two versions decode each other's
+/// entries.
 #[test]
 fn labels_and_open_rules_keep_their_bytes() {
     let long = "a-label-of-thirty-two-characters";
@@ -358,7 +360,7 @@ fn labels_and_open_rules_keep_their_bytes() {
     assert_eq!(postcard::from_bytes(&bytes), Ok(controls));
 }
 
-/// A complete list with one tool, whose text has so many bytes.
+/// A complete list with one tool, whose text is `bytes` long.
 fn listed_with(name: &str, bytes: usize, findings: &[&str]) -> Command {
     let definition = Definition {
         hash: [1; 32],

@@ -169,7 +169,7 @@ fn one_approval_of_another_person_applies_a_set_once() {
 fn admin_token_needs_two_different_approvers() {
     let mut world = strict();
     let author = world.state.token_actor("tokenid00001");
-    // A role under the same name does not make a person of `admin.token`.
+    // A role with the same name does not make `admin.token` count as a user.
     let namesake = assign(role(&author, StaffRole::Administrator, &[]));
     world.one(propose("n", set("root", None, &[namesake])));
     assert_eq!(decide(&mut world, "bob", "n"), Ok(()));

@@ -16,7 +16,7 @@ use crate::world::{GRANT, HOUR, START, World, grant_put, policy_put};
 const SECOND_GRANT: GrantId = GrantId(*b"grant0000002");
 const THIRD_GRANT: GrantId = GrantId(*b"grant0000003");
 
-/// A cluster of the version before, in which `GRANT` belongs to `ann`.
+/// A cluster of the version before `USER_IDS`, in which `GRANT` belongs to `ann`.
 fn old_cluster() -> World {
     let mut world = World::of_version(USER_IDS - 1);
     world.boot += 1;

@@ -1,4 +1,4 @@
-//! One user, however the name is spelled, and what becomes of names that earlier versions stored.
+//! Case-insensitive user names, and the migration of names that earlier versions stored.
 
 use tollbook_state::command::{
     Account, Command, CredentialPut, GrantId, GrantPut, Intent, Micros, OAuthCommand, PersonPut,
@@ -17,7 +17,7 @@ use crate::world::{
 /// Belongs to `Ann`; `GRANT` belongs to `ann`.
 const OTHER: GrantId = GrantId(*b"ofAnn0000002");
 
-/// A cluster of the version before, with a quota of three calls an hour for each user.
+/// A cluster of the version before `USER_KEYS`, with a quota of three calls an hour for each user.
 fn old_cluster() -> World {
     let mut world = World::with_limits(vec![limit("calls", Window::Hour, Scope::Owner, 3)]);
     world.membership(&members(&[1]));

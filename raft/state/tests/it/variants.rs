@@ -64,7 +64,7 @@ fn pinned() -> World {
 }
 
 impl World {
-    /// For Ann and Bob, the definition that their calls are held to; none: they are denied.
+    /// The definition that Ann's and Bob's calls are checked against; `None` if they are denied.
     fn held_to(&self) -> [Option<u8>; 2] {
         [ANN, BOB].map(|grant| {
             let (state, accepted) = self.state.pin_for(SERVER, "t", &grant);
@@ -161,7 +161,7 @@ fn the_definitions_of_one_tool_are_bounded() {
     assert_eq!(world.waiting_hashes(), Vec::from_iter(24..40));
     let variants = world.state.variants(SERVER, "t").unwrap();
     assert_eq!(variants.callers.len(), limits::TOOL_VARIANTS + 1);
-    // Ann's definition was dropped for lack of room, which must not free her calls.
+    // Ann's definition was evicted, which must not unblock her calls.
     assert_eq!(world.held_to(), [None, Some(1)]);
     world.one(list(ANN, 1, true));
     assert_eq!(world.held_to(), [Some(1), Some(1)]);

@@ -1,4 +1,4 @@
-//! Credentials and the keys that seal them: which value stands, and by which key it is sealed.
+//! Credentials and their data keys: versions, encryption and key rotation.
 
 use tollbook_state::command::{
     Command, CredentialId, CredentialPut, GrantId, GrantPut, OAUTH_OPTIONS, Resealed, Status,
@@ -10,7 +10,7 @@ use crate::world::{RECORDED, World, call, charge, ended, grant_put};
 
 const ACTOR: &str = "admin";
 
-/// As the state sees one: the number of its key stands open in it.
+/// A fake encrypted value, with the number of its data key in the plaintext header.
 fn sealed(number: u32, bytes: usize) -> Vec<u8> {
     let mut sealed = vec![1, 1];
     sealed.extend_from_slice(&number.to_le_bytes());
@@ -64,10 +64,10 @@ fn a_value_is_taken_for_its_version_and_by_the_newest_key_alone() {
     assert_eq!(world.one(set(put(1, "a", 2, 0))), CommandResult::Stale);
     assert!(RECORDED(&world.one(set(put(1, "a", 1, 0)))));
     let conflict = CommandResult::Conflict { revision: 1 };
-    // Of another version, and of another credential under the same name.
+    // A wrong version conflicts, and so does another credential ID under the same name.
     assert_eq!(world.one(set(put(1, "a", 1, 0))), conflict);
     assert_eq!(world.one(set(put(2, "a", 1, 1))), conflict);
-    // The id of one that is there fits no other name.
+    // An existing credential's ID cannot be used with another name.
     let taken = CommandResult::Conflict { revision: 0 };
     assert_eq!(world.one(set(put(1, "b", 1, 0))), taken);
     assert!(RECORDED(&world.one(set(put(1, "a", 1, 1)))));
@@ -113,11 +113,11 @@ fn values_are_sealed_anew_before_their_key_goes() {
         world.one(key(2)),
         CommandResult::Put { revision: 2, .. }
     ));
-    // Never three, and none is left out.
+    // A third key is rejected, and the old key cannot be removed while values still use it.
     assert_eq!(world.one(key(3)), CommandResult::Conflict { revision: 2 });
     let forget = || Command::Vault(VaultCommand::Forget);
     assert_eq!(world.one(forget()), CommandResult::Stale);
-    // One has changed since it was looked at: it stays.
+    // This value changes after it was read for re-encryption, so `Reseal` must skip it.
     world.one(set(put(2, "c2", 2, 1)));
     let anew = |id, version, by| Resealed {
         credential: CredentialId([id; 16]),

@@ -1,4 +1,4 @@
-//! Calendar windows, against a count on fingers and against a calendar library.
+//! Calendar windows, checked against naive day counting and against a calendar library.
 
 use jiff::tz::TimeZone;
 use jiff::{RoundMode, Timestamp, ToSpan, Unit, Zoned, ZonedRound};
@@ -36,7 +36,7 @@ fn months_are_those_that_counting_days_gives_for_nine_centuries() {
 
 #[test]
 fn the_last_microsecond_of_a_leap_day_is_of_february() {
-    // 2024-02-29T23:59:59.999999Z, and one later.
+    // 2024-02-29T23:59:59.999999Z, and one microsecond later.
     let last = Micros(1_709_251_199_999_999);
     let february = span(Window::Month, last);
     assert_eq!(february.start, Micros(1_706_745_600_000_000));

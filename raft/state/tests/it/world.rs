@@ -1,4 +1,5 @@
-//! A log with one state at its end, and a twin that must agree at every step.
+//! The test harness: applies each entry to a state and to a second replica, which must always
+//! agree.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ pub(crate) const DIGEST: PolicyDigest = PolicyDigest([1; 32]);
 pub(crate) struct World {
     pub(crate) state: State,
     twin: State,
-    /// What a store would hold.
+    /// The rows that a store would hold.
     pub(crate) rows: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) frames: Vec<Frame>,
     /// The leader's clock.
@@ -37,7 +38,7 @@ pub(crate) struct World {
     pub(crate) boot: u64,
     sequences: BTreeMap<(u32, u64), u64>,
     log_index: u64,
-    /// Of the next entry.
+    /// The Raft term of the next entry.
     pub(crate) term: u64,
 }
 
@@ -61,7 +62,7 @@ impl World {
     /// After genesis: one server, one policy `p` with these limits, one grant under it.
     pub(crate) fn with_limits(limits: Vec<LimitRow>) -> Self {
         let mut world = Self::empty();
-        // The first leader's first entry stands before the genesis.
+        // The first leader's blank entry comes before the genesis command.
         world.entry(None, Payload::Blank);
         let results = world.run(vec![
             Command::Genesis(genesis()),
@@ -87,12 +88,12 @@ impl World {
         Self::with_limits(vec![limit("calls", Window::Hour, Scope::Grant, max)])
     }
 
-    /// The same where the state keeps its digest.
+    /// Like `hourly`, in the first cluster version that has a state digest.
     pub(crate) fn digesting() -> Self {
         Self::of_version(DIGESTS)
     }
 
-    /// The same in a cluster of this version, whose one member is node 1.
+    /// Like `hourly(9)`, in a cluster of this version whose only member is node 1.
     pub(crate) fn of_version(version: u16) -> Self {
         let mut world = Self::hourly(9);
         world.membership(&members(&[1]));
@@ -151,7 +152,7 @@ impl World {
         self.entry(None, Payload::Membership(members))
     }
 
-    /// Applies one entry and checks all that must hold after any.
+    /// Applies one entry, and checks the invariants that must hold after every entry.
     pub(crate) fn entry(&mut self, stamp: Option<Micros>, payload: Payload<'_>) -> Effects {
         let log_index = self.log_index;
         self.log_index += 1;
@@ -192,7 +193,7 @@ impl World {
         assert_eq!(stored, rows);
     }
 
-    /// Gives the grant keys for that many days, from the first of all on.
+    /// Gives the grant a day key for each of the first `count` days since the Unix epoch.
     pub(crate) fn day_keys(&mut self, count: usize) {
         let (grant, key) = (GRANT, DayKey([9; 32]));
         let days = 0..u32::try_from(count).unwrap();
@@ -230,8 +231,8 @@ impl World {
         self.records().pop().expect("there are records")
     }
 
-    /// Each grant, policy and server is what the newest `admin` record about it says, and none is
-    /// missing: a backup's objects are held against its book by this.
+    /// Checks that each grant, policy and server matches its latest `admin` record, and that none
+    /// is missing. A backup's objects are verified against its audit log in the same way.
     pub(crate) fn check_objects(&self) {
         let mut recorded = BTreeMap::new();
         for record in self.of_kind("admin") {
@@ -251,12 +252,12 @@ impl World {
         assert_eq!(held.collect::<BTreeMap<_, _>>(), recorded);
     }
 
-    /// What is used of all counters together.
+    /// The total used amount of all counters.
     pub(crate) fn used(&self) -> u64 {
         self.state.counters().map(|(_, used)| used).sum()
     }
 
-    /// Asks for one call and expects it to pass.
+    /// Proposes one call, and expects it to be admitted.
     pub(crate) fn admit(&mut self, call: u8, charges: Vec<Charge>) -> CallId {
         let result = self.one(Command::Intent(intent(vec![allow(call, charges)])));
         let CommandResult::Admitted(calls) = result else {
@@ -266,7 +267,7 @@ impl World {
     }
 }
 
-/// These nodes vote, with names and keys of their own.
+/// A membership in which these nodes are voters, each with its own name and key.
 pub(crate) fn members(nodes: &[u32]) -> Membership {
     let member = |node: &u32| Member {
         node: *node,
@@ -287,7 +288,7 @@ pub(crate) fn node_start(start: u64) -> Command {
     }
 }
 
-/// Valid for an hour from the beginning of the world.
+/// A join token that is valid for an hour from `START`.
 pub(crate) fn join_token(id: u8) -> JoinTokenPut {
     JoinTokenPut {
         actor: "admin".into(),

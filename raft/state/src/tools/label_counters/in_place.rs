@@ -1,8 +1,8 @@
 //! Reads and updates a user's label counters directly in their encoded form. Each labelled call
 //! does this several times on the consensus thread, so the usual case allocates nothing.
 //!
-//! The bytes are postcard's of a list of sums: their number, then for each its label, `since`, its
-//! hour, the number of its amounts, and those. All numbers are varints.
+//! The bytes are the postcard encoding of a list of counters: their number, then for each its
+//! label, `since`, its hour, the number of its amounts, and the amounts. All numbers are varints.
 
 use core::ops::Range;
 
@@ -25,28 +25,28 @@ pub(super) fn hours_between(earlier: u64, later: u64) -> usize {
     usize::try_from(later.saturating_sub(earlier)).map_or(HOURS, |hours| hours.min(HOURS))
 }
 
-/// One sum as of some hour.
+/// One encoded counter, evaluated as of a given hour.
 struct StoredSum<'p> {
     label: &'p [u8],
     total: u64,
-    /// The amount of that very hour and its place, if it has one.
+    /// The amount for the given hour and its byte range, if the counter has one.
     present: Option<(u64, Range<usize>)>,
-    /// Where the next sum begins.
+    /// The offset of the next counter.
     end: usize,
 }
 
-/// How many sums there are, with those that have run out.
+/// The number of counters, including expired ones.
 pub(super) fn count(packed: &[u8]) -> usize {
     take_from_bytes(packed).map_or(0, |(count, _rest)| count)
 }
 
-/// Where the first sum begins.
+/// The offset of the first counter.
 fn first(packed: &[u8]) -> usize {
     let rest = take_from_bytes::<usize>(packed).map_or(0, |(_count, rest)| rest.len());
     packed.len().saturating_sub(rest)
 }
 
-/// The sum that begins at this place; none at the end.
+/// Decodes the counter at offset `at`; `None` at the end.
 fn sum_at(packed: &[u8], at: usize, now: u64) -> Option<StoredSum<'_>> {
     let place = |rest: &[u8]| packed.len().saturating_sub(rest.len());
     let rest = packed.get(at..).filter(|rest| !rest.is_empty())?;
@@ -77,15 +77,15 @@ fn sums(packed: &[u8], now: u64) -> impl Iterator<Item = StoredSum<'_>> {
     core::iter::successors(first, move |sum| sum_at(packed, sum.end, now))
 }
 
-/// What was received under a label, as of an hour.
+/// The bytes received under a label, as of the hour `now`.
 pub(super) fn total(packed: &[u8], label: &str, now: u64) -> u64 {
     let mut sums = sums(packed, now);
     sums.find(|sum| sum.label == label.as_bytes())
         .map_or(0, |sum| sum.total)
 }
 
-/// Adds to this hour's amount of each label. None, and nothing has changed, where the bytes would
-/// have to move: a label or an hour is new, an amount grows longer, or a sum has run out.
+/// Adds to this hour's amount of each label. Returns `None` and changes nothing if bytes would have
+/// to move: a label or an hour is new, a varint grows longer, or a counter has expired.
 pub(super) fn add(packed: &mut [u8], labels: &[Label], now: u64, bytes: u64) -> Option<()> {
     let mut raised = SmallVec::<[_; 2]>::new();
     for sum in sums(packed, now) {
