@@ -30,37 +30,37 @@ use tollbook_state::State;
 use crate::client::{AdminClient, ClientError};
 
 const LOG: &str = "log";
-/// What is written before it has its name.
+/// The extension of a file that is still being written.
 const UNFINISHED: &str = "new";
-/// How often the state is fetched anew, when records were pruned meanwhile.
+/// Attempts to fetch the state, if the node prunes records during the fetch.
 const TRIES: usize = 4;
-/// Bytes that are compared at once.
+/// The chunk size for comparing files.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Why no backup is made.
+/// Why a backup could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
-    /// The backup itself.
+    /// Writing or verifying the backup failed.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// Asking the node.
+    /// A request to the node failed.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
 
-/// What there is of a backup.
+/// The existing contents of the backup directory.
 enum BackupFiles {
-    /// All of it.
+    /// A complete earlier backup.
     Earlier(Box<StateFile>),
     Nothing,
-    /// An attempt that was cut off.
+    /// An interrupted attempt.
     Unfinished,
 }
 
-/// Fetches a backup from a running node, and verifies it, into a directory that does not exist, is
-/// empty, or has an earlier backup of the same log: then what is new is copied and verified. `tell`
-/// hears how far it is. What fails leaves an earlier backup usable, and what was copied, with which
-/// the next attempt goes on.
+/// Fetches a backup from a running node and verifies it. `root` must be missing, empty, or an
+/// earlier backup of the same audit log, in which case only new data is copied and verified. `tell`
+/// receives progress messages. After a failure the earlier backup is still usable, and the next
+/// attempt reuses the data already copied.
 pub fn create(
     client: &AdminClient,
     root: &Path,
@@ -108,17 +108,17 @@ fn not_empty(root: &Path) -> BackupError {
     DirError::NotEmpty { path }.into()
 }
 
-/// What goes together: a state, the checkpoint for it, and the segments that reach both.
+/// A consistent set: a state, its checkpoint, and the list of segments that cover both.
 struct Fetched {
     parts: BackupParts,
     bytes: Vec<u8>,
     file: StateFile,
 }
 
-/// First the state, then the checkpoint that covers the record of it, then the book. A cluster
-/// below version 13 makes no such record: its checkpoint comes first, so that the state has all
-/// that was signed. Where the node has deleted old records meanwhile, all of it again: the
-/// checkpoint must cover the record that allowed it.
+/// Fetches the state, then the checkpoint that covers its audit record, then the segment list. A
+/// cluster below version 13 writes no such record: its checkpoint is fetched first, so that the
+/// state includes every signed record. Starts over if the node pruned records meanwhile, because
+/// the checkpoint must cover the record that allowed the pruning.
 fn fetch_state(client: &AdminClient, root: &Path) -> Result<Fetched, CreateError> {
     let mut allowed = None;
     for _ in 0..TRIES {
@@ -178,7 +178,8 @@ fn fetch(
     let signed = parts.checkpoint.as_deref().map(size_of_note).transpose()?;
     let end = head.size().max(signed.unwrap_or(0));
     copy_segments(client, root, &parts.segments, end, &mut tell)?;
-    // A crash before leaves the earlier backup, whose state knows nothing of the new segments.
+    // A crash before this point leaves the earlier backup, whose state does not refer to the new
+    // segments.
     if let Some(note) = &parts.checkpoint {
         keep_note(root, note)?;
     }
@@ -193,7 +194,7 @@ fn fetch(
     }
     bytes.extend_from_slice(&Sha256::digest(&bytes));
     write_whole(&root.join(STATE), &bytes, 0o600).map_err(BackupError::from)?;
-    // A crash here leaves records that the node has no more; the next backup lets them go.
+    // A crash here leaves records that the node has pruned; the next backup deletes them.
     prune_segments(root, first)?;
     payloads::delete_expired(root, end)?;
     Ok(backup)
@@ -215,8 +216,8 @@ fn prune_segments(root: &Path, first: u64) -> Result<(), BackupError> {
     })
 }
 
-/// Those that are not there, and the newest that is: it may have grown. The copy has `end` records,
-/// and is durable on return.
+/// Copies the missing segments, and the newest existing one, which may have grown. On return the
+/// copy has `end` records and is durable.
 fn copy_segments(
     client: &AdminClient,
     root: &Path,
@@ -239,7 +240,8 @@ fn copy_segments(
     Ok(())
 }
 
-/// So that the next backup need not read all records for the tree's sake.
+/// Writes the Merkle tree tiles, so that the next backup need not read all records to rebuild the
+/// tree.
 fn write_tiles(
     root: &Path,
     parts: &BackupParts,
@@ -249,7 +251,7 @@ fn write_tiles(
     let first = parts.segments.first().copied().unwrap_or(0);
     let of_state = state.pruned().filter(|pruned| pruned.before == first);
     let edge = parts.edge.as_ref();
-    // An older node does not tell it with the segments.
+    // An older node does not send the tree's edge with the segment list.
     let edge = edge.or_else(|| of_state.map(|pruned| &pruned.edge));
     let open = || {
         let held = segments(root)?.first().copied();
@@ -262,7 +264,7 @@ fn write_tiles(
     };
     let mut tiles = open().map_err(|source| io_error(root, source))?;
     tiles.extend(end, u64::MAX)?;
-    // A node makes lost tiles again from its state. A pruned backup has no other copy of them.
+    // A node rebuilds lost tiles from its state, but a pruned backup has no other copy of them.
     let folder = root.join(LOG).join(layout::TILES);
     sync_tree_and_files(&folder).map_err(|source| io_error(&folder, source))
 }
@@ -293,8 +295,8 @@ fn keep_note(root: &Path, text: &str) -> Result<(), BackupError> {
     Ok(())
 }
 
-/// Writes a segment, cut where the log has `end` records, and gives it its name when all are there.
-/// What an earlier backup had of it must be its beginning.
+/// Downloads a segment, truncates it where the log has `end` records, and renames it into place
+/// once it is complete. The earlier backup's copy must be a prefix of it.
 fn fetch_segment(
     client: &AdminClient,
     root: &Path,
@@ -332,7 +334,8 @@ fn fetch_segment(
     }
 }
 
-/// Bytes of a segment up to the frame with which the log has `end` records; none if it is shorter.
+/// The segment's length in bytes up to the frame that brings the log to `end` records. `None` if
+/// the segment is shorter.
 fn length_at(segment: &File, end: u64) -> Option<u64> {
     let mut at = 0;
     loop {
@@ -346,7 +349,7 @@ fn length_at(segment: &File, end: u64) -> Option<u64> {
     }
 }
 
-/// Whether a file begins with all that another has, if that is there.
+/// Whether `old` is a prefix of `new`. True if `old` does not exist.
 fn begins_with(new: &Path, old: &Path) -> io::Result<bool> {
     let mut old = match File::open(old) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),

@@ -21,13 +21,13 @@ use tokio::process::Command;
 
 use tollbook_control::oauth::form::Parameters;
 
-/// For a person to sign in.
+/// How long the user has to sign in.
 const ANSWERED_WITHIN: Duration = Duration::from_mins(5);
-/// For one connection. Browsers open some that they never use.
+/// The timeout for one connection. Browsers open some that they never use.
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 const CONNECTIONS_MAX: usize = 32;
 
-/// Why no answer came.
+/// Why no redirect was received.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BrowserError {
     #[error("the sign-in was not completed within 5 minutes; nothing was stored, so try again")]
@@ -36,7 +36,7 @@ pub(crate) enum BrowserError {
     Listen(#[from] io::Error),
 }
 
-/// Where the browser comes back to.
+/// The loopback listener to which the browser is redirected.
 #[derive(Debug)]
 pub(crate) struct Callback {
     listener: TcpListener,
@@ -44,15 +44,15 @@ pub(crate) struct Callback {
 }
 
 impl Callback {
-    /// Port 0 is any free one.
+    /// Port 0 selects any free port.
     pub(crate) async fn listen(port: u16) -> Result<Self, BrowserError> {
         let listener = TcpListener::bind(("127.0.0.1", port)).await?;
         let url = format!("http://{}/callback", listener.local_addr()?);
         Ok(Self { listener, url })
     }
 
-    /// The query of the first request with this `state`. Others, which any page can send, are
-    /// refused and end nothing.
+    /// Returns the query of the first request with this `state`. Any web page can send other
+    /// requests, so those are rejected and do not end the wait.
     pub(crate) async fn answer(self, state: &str) -> Result<String, BrowserError> {
         let mut open = FuturesUnordered::new();
         let mut late = std::pin::pin!(tokio::time::sleep(ANSWERED_WITHIN));
@@ -99,8 +99,8 @@ async fn serve(stream: TcpStream, state: &str) -> Option<String> {
     found.into_inner()
 }
 
-/// Starts the program in `BROWSER`, or the desktop's. Where there is none, the person copies the
-/// address, which the caller has printed.
+/// Runs the command in `BROWSER`, or else `xdg-open`. If that fails, the user copies the address,
+/// which the caller has printed.
 pub(crate) fn open(address: &str) {
     let program = std::env::var_os("BROWSER").unwrap_or_else(|| "xdg-open".into());
     let mut command = Command::new(program);

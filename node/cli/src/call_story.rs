@@ -1,4 +1,4 @@
-//! One call as text, for `tollbook audit show` and the demo.
+//! Formats one call as text, for `tollbook audit show` and the demo.
 
 use serde_json::value::RawValue;
 

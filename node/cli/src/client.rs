@@ -34,70 +34,61 @@ mod saved_login;
 mod tls;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
-/// Longer than the node takes to say that it has no quorum.
+/// Longer than the node takes to report that it has no quorum.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// A node that can be asked.
+/// A client for one node's admin API.
 pub struct AdminClient {
     base: Url,
-    /// How the node proves who it is.
+    /// How the node's TLS certificate is verified.
     known: NodeTrust,
-    /// None for the routes that need none.
+    /// `None` for routes that need no token.
     token: Option<Token>,
     runtime: Runtime,
 }
 
-/// Why the node gave no answer, or not the one that was asked for.
+/// Why a request to the node failed.
 #[derive(Debug, Error)]
 pub enum ClientError {
-    /// Not an address of an admin listener.
+    /// The address is not a valid admin listener URL.
     #[error("`{found}` is not a valid node address; use a URL such as `http://127.0.0.1:7301`")]
     Address {
-        /// As it was given.
         found: String,
     },
-    /// What came back is no answer of ours.
+    /// The response is not in the admin API's format.
     #[error("the service at {url} is not a tollbook node of this version; check the address")]
     Answer {
-        /// Where.
         url: Url,
     },
-    /// The connection broke.
     #[error("the connection to {url} was lost; check the node's process log, then try again")]
     Broken {
-        /// Where.
         url: Url,
-        /// Why.
         source: hyper::Error,
     },
-    /// Nobody listens.
+    /// The connection could not be opened.
     #[error("cannot connect to a node at {url}; start it with `tollbook serve --dir DIR`")]
     Connect {
-        /// Where.
         url: Url,
-        /// Why.
         source: std::io::Error,
     },
-    /// The directory that was named is not right.
+    /// The data directory is invalid or unreadable.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// Neither directory nor address.
+    /// Neither a data directory nor an address was given.
     #[error("no node specified; pass `--dir DIR`, or `--addr URL --token-file FILE`")]
     NoNode,
-    /// The node's port is any free one, and it does not run.
+    /// The node is not running, so no address is known to be its own.
     #[error("the node in `{dir}` is not running; start it with `tollbook serve --dir {dir}`")]
     NotRunning {
-        /// Its directory.
         dir: String,
     },
     /// The node has not joined its cluster yet, so it has no admin listener.
     #[error("the node in `{dir}` has not joined its cluster yet; its process log says why")]
     NotJoined {
-        /// Its directory.
         dir: String,
     },
-    /// An address but no token.
+    /// An address was given, but no token.
     #[error(
         "no token specified; pass `--token-file FILE` with an admin token or a role token, or run \
          `tollbook login`"
@@ -106,33 +97,28 @@ pub enum ClientError {
     /// The change waits for two-person approval.
     #[error("{}", .0.detail)]
     Pending(Box<PendingChange>),
-    /// The node says no.
+    /// The node returned an error response.
     #[error("{}", .0.detail)]
     Problem(Box<Problem>),
-    /// The system gives no runtime.
     #[error("cannot start the async runtime")]
     Runtime(#[source] std::io::Error),
-    /// The node shows no certificate that is known here, or speaks no TLS.
+    /// The node's certificate is not trusted, or the node does not speak TLS.
     #[error(
         "cannot connect to {} with TLS: {}",
         url.authority(),
         explain_handshake(error, "pass its CA with `--ca-file` or `TOLLBOOK_CA_FILE`")
     )]
     Tls {
-        /// Where.
         url: Url,
-        /// Why.
         error: std::io::Error,
     },
-    /// A CA file, or the node's certificate file.
+    /// A CA file or the node's certificate file cannot be read.
     #[error(transparent)]
     TlsFile(#[from] TlsFileError),
-    /// Too long without an answer.
     #[error(
         "the request to {url} timed out, but may still take effect; check the node's process log"
     )]
     Timeout {
-        /// Where.
         url: Url,
     },
 }
@@ -161,14 +147,14 @@ impl AdminClient {
         Ok(client)
     }
 
-    /// Finds the node, for requests without a token. If nothing names one, it is that of the latest
+    /// Finds the node, for requests without a token. The default is the node of the latest
     /// `tollbook login`.
     pub(crate) fn anonymous(
         flags: &NodeLocation,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ClientError> {
         let mut place = flags.completed(&variable);
-        // A token that was given is not sent to an address that was not.
+        // Never send an explicitly given token to the saved login's address.
         if place.addr.is_none() && place.dir.is_none() && place.token_file.is_none() {
             place.addr = SavedLogins::find(variable).and_then(|saved| saved.latest_address());
         }
@@ -190,7 +176,7 @@ impl AdminClient {
         &self.base
     }
 
-    /// Asks for an object.
+    /// Gets a JSON object.
     pub fn get<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T, ClientError> {
         self.ask(Method::GET, &self.url(path), None, Bytes::new())
     }
@@ -212,7 +198,7 @@ impl AdminClient {
         self.send_to(method, path, None, body)
     }
 
-    /// Sends an object in place of this revision of it, and of no other.
+    /// Sends an object that replaces the stored one, but only if that still has this revision.
     pub fn replace<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -236,7 +222,8 @@ impl AdminClient {
         self.ask(method, &url, revision, body.into())
     }
 
-    /// The same for what is one person's, or everybody's; an empty body where nothing is sent.
+    /// Sends a request about one user's object, or the shared object if `owner` is `None`. `body`
+    /// may be empty.
     pub fn of_owner<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -248,7 +235,7 @@ impl AdminClient {
         self.with(method, path, of, body)
     }
 
-    /// The same with something in the address's query.
+    /// Sends a request with an optional query parameter.
     pub fn with<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -263,7 +250,8 @@ impl AdminClient {
         self.ask(method, &url, None, body)
     }
 
-    /// Sends a document as it is, in place of this revision if one is given.
+    /// Puts a document verbatim. With `revision`, the stored document must still have that
+    /// revision.
     pub fn put_text<T: DeserializeOwned>(
         &self,
         path: &[&str],
@@ -273,13 +261,12 @@ impl AdminClient {
         self.ask(Method::PUT, &self.url(path), revision, text.into())
     }
 
-    /// Removes an object; the answer is what it was.
+    /// Deletes an object and returns its last value.
     pub fn delete<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T, ClientError> {
         self.ask(Method::DELETE, &self.url(path), None, Bytes::new())
     }
 
-    /// Gives the bytes of the answer to `piece`, as they come, until there are no more or `piece`
-    /// fails.
+    /// Streams the response body to `piece`, until the body ends or `piece` fails.
     pub fn bytes<E: From<ClientError>>(
         &self,
         path: &[&str],
@@ -343,7 +330,8 @@ impl AdminClient {
         self.runtime.block_on(within(ANSWER_WITHIN, url, whole))
     }
 
-    /// The answer's head, if it is no problem.
+    /// Sends a request and returns the response with its body unread. An error response or a
+    /// pending change becomes an error.
     async fn answer(
         &self,
         method: Method,
@@ -394,7 +382,7 @@ impl fmt::Debug for AdminClient {
 }
 
 impl ClientError {
-    /// The stable code.
+    /// The stable error code.
     pub fn code(&self) -> &str {
         match self {
             Self::Address { .. } => "TB-CLIENT-ADDRESS",
@@ -414,14 +402,14 @@ impl ClientError {
     }
 }
 
-/// Sends a text to who is no node, without a token. Status and text of the answer.
+/// Posts text without a token to a service other than a node. Returns the status and body.
 pub fn post(url: &Url, text: String) -> Result<(StatusCode, Bytes), ClientError> {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(ClientError::Runtime)?;
     runtime.block_on(exchange(url, Request::builder().method(Method::POST), text))
 }
 
-/// Sends one request to who is no admin API. Status and body of the answer.
+/// Sends one request to a service other than the admin API. Returns the status and body.
 pub(crate) async fn exchange(
     url: &Url,
     request: request::Builder,
@@ -435,7 +423,7 @@ pub(crate) async fn exchange(
     within(ANSWER_WITHIN, url, asked).await
 }
 
-/// Sends a request over a connection of its own; the answer's head.
+/// Sends a request over a new connection, and returns once the response headers arrive.
 async fn send(
     url: &Url,
     known: &NodeTrust,
@@ -448,7 +436,7 @@ async fn send(
     };
     let stream = TokioIo::new(open(url, known).await?);
     let (mut sender, connection) = http1::handshake(stream).await.map_err(broken)?;
-    // The connection goes on beside whoever reads the body. How it ends, its reader is told.
+    // Drive the connection in the background. Its errors surface when the body is read.
     Handle::current().spawn(async move { connection.await.unwrap_or_default() });
     let host = &url[url::Position::BeforeHost..url::Position::AfterPort];
     let request = request.uri(&url[url::Position::BeforePath..]);
@@ -457,7 +445,7 @@ async fn send(
     sender.send_request(request).await.map_err(broken)
 }
 
-/// Waits for `work`, but no longer than that.
+/// Waits for `work`, for at most `time`.
 async fn within<T>(
     time: Duration,
     url: &Url,
@@ -472,7 +460,7 @@ fn wrong(url: &Url) -> ClientError {
     ClientError::Address { found }
 }
 
-/// A connection to the URL's host, encrypted where it says so.
+/// Connects to the URL's host, with TLS unless the scheme is `http`.
 async fn open(url: &Url, known: &NodeTrust) -> Result<Box<dyn AdminSocket>, ClientError> {
     let (stream, host) = connect(url).await?;
     if url.scheme() == "http" {
@@ -491,7 +479,7 @@ async fn open(url: &Url, known: &NodeTrust) -> Result<Box<dyn AdminSocket>, Clie
 /// A connection to the URL's host, and that host's name.
 async fn connect(url: &Url) -> Result<(TcpStream, String), ClientError> {
     let host = url.host_str().ok_or_else(|| wrong(url))?;
-    // A listener on all addresses is reached on this machine.
+    // A wildcard listen address is reached through loopback.
     let host = match host.trim_start_matches('[').trim_end_matches(']') {
         "0.0.0.0" => "127.0.0.1",
         "::" => "::1",

@@ -88,7 +88,7 @@ enum OutputForm {
 }
 
 impl OutputForm {
-    /// The form that every command has.
+    /// Converts to the formats that every command supports, and rejects SARIF.
     fn plain(self) -> Result<Output, Failure> {
         match self {
             Self::Table => Ok(Output::Table),
@@ -106,7 +106,7 @@ impl OutputForm {
 /// How data is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Output {
-    /// For people.
+    /// Human-readable text.
     Table,
     /// One JSON document.
     Json,
@@ -243,7 +243,7 @@ impl NodeArgs {
     }
 }
 
-/// Reads a flag that is one of a few words.
+/// A parser for a flag whose value is one of a fixed set of words.
 fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
     all: [T; N],
     name: fn(T) -> &'static str,
@@ -255,7 +255,7 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
     })
 }
 
-/// Runs one command line; the first argument is the program's name.
+/// Runs one command line; the first argument is the binary's name.
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.collect();
     // Not a hidden subcommand, because clap offers those in tips and shell completions.

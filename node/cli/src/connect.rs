@@ -46,19 +46,19 @@ use self::messages::{VERSION_AT, addressed, is_events, is_modern, retry_of};
 use self::params::HeaderParams;
 use self::sign_in::{GatewayAccess, SignInClient, SignInError};
 
-/// Bytes of one message, either way.
+/// The size limit of one message, in either direction.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Messages that wait for the client to read.
 const LINES_MAX: usize = 64;
-/// For a server's whole reply: longer than a gate gives it.
+/// The timeout for a complete response. It is longer than the gateway's own.
 const REPLY_WITHIN: Duration = Duration::from_secs(600);
-/// For a request to be heard before the next message is sent. One that takes longer holds up
-/// nobody.
+/// How long the next message waits for the previous request's response headers. This preserves
+/// order, without letting a slow request block others.
 const HEARD_WITHIN: Duration = Duration::from_millis(20);
-/// Before a broken stream is asked for again, where the server does not say.
+/// The delay before resuming a broken stream, unless the server sets `retry`.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// How often an answer is asked for whose stream broke.
+/// The most times that one response's stream is resumed.
 const RESUMES_MAX: usize = 100;
 
 const METHOD: HeaderName = HeaderName::from_static("mcp-method");
@@ -66,43 +66,43 @@ const NAME: HeaderName = HeaderName::from_static("mcp-name");
 const BOTH: HeaderValue = HeaderValue::from_static("application/json, text/event-stream");
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 
-/// One client's way to its server.
+/// The relay between one stdio client and its HTTP endpoint.
 #[derive(Debug)]
 struct Bridge {
     pool: Pool,
     target: Target,
     token: Mutex<GatewayAccess>,
-    /// Gets the next token, where a person signs in.
+    /// Renews the token when the user signs in with SSO.
     sign_in: Option<SignInClient>,
     clock: Clock,
     answers: mpsc::Sender<Bytes>,
     session: Mutex<RelaySession>,
-    /// Held by who begins a session anew: the others go on with that one.
+    /// Held while a session is renewed; other requests wait and then use the new session.
     renewing: tokio::sync::Mutex<()>,
     params: HeaderParams,
-    /// Requests of the modern era, which are cancelled by hanging up.
+    /// In-flight requests of the stateless revisions, by ID. They are cancelled by disconnecting.
     cancels: Mutex<HashMap<String, CancellationToken>>,
-    /// The client has closed its end: it answers nothing more.
+    /// Cancelled when the client closes stdin, after which it cannot respond to requests.
     closed: CancellationToken,
     end: CancellationToken,
 }
 
-/// Requests that somebody waits for, and streams that last as long as the client.
+/// Tasks for requests that await a response, and for streams that last as long as the client.
 #[derive(Debug, Default)]
 struct ClientTasks {
     asked: TaskTracker,
     streams: TaskTracker,
 }
 
-/// What the next message waits for.
+/// The previous request, which the next message waits for.
 #[derive(Debug, Default)]
 struct Before {
-    /// Cancelled when the last request was heard.
+    /// Cancelled when the server has received that request.
     heard: CancellationToken,
     most: Duration,
 }
 
-/// What the legacy era has a client remember.
+/// The session state that the session-based revisions require of a client.
 #[derive(Clone, Debug, Default)]
 struct RelaySession {
     id: Option<HeaderValue>,
@@ -111,7 +111,7 @@ struct RelaySession {
     initialize: Option<Bytes>,
 }
 
-/// Why a message has no answer of the server's.
+/// Why the server's response to a message could not be obtained.
 #[derive(Debug, thiserror::Error)]
 enum RelayFault {
     #[error("the response was interrupted; the call may have run")]
@@ -129,14 +129,14 @@ enum RelayFault {
 /// How a stream of events ended.
 enum EventStreamEnd {
     Answered,
-    /// Before the answer: after this event, and to be asked for again so much later.
+    /// It ended before the response. Resume after the event `last`, once `retry` has passed.
     Open {
         last: Option<HeaderValue>,
         retry: Duration,
     },
 }
 
-/// Joins the two until the client closes its end and has all answers.
+/// Relays between stdio and the endpoint until the client closes stdin and has all responses.
 pub(crate) async fn connect(
     target: Target,
     (bearer, sign_in): (GatewayAccess, Option<SignInClient>),
@@ -167,7 +167,7 @@ pub(crate) async fn connect(
     open.asked.close();
     tokio::select! {
         () = open.asked.wait() => {}
-        // Nobody reads them.
+        // The client no longer reads responses.
         () = bridge.answers.closed() => {}
     }
     bridge.end.cancel();
@@ -182,7 +182,7 @@ pub(crate) async fn connect(
 
 async fn write(mut stdout: impl AsyncWrite + Unpin, mut lines: mpsc::Receiver<Bytes>) {
     while let Some(line) = lines.recv().await {
-        // A client that reads no more has gone: its stdin says so, too.
+        // A write error means that the client has exited; stdin will reach its end too.
         if stdout.write_all(&one_line(&line)).await.is_err() || stdout.flush().await.is_err() {
             return;
         }
@@ -190,7 +190,7 @@ async fn write(mut stdout: impl AsyncWrite + Unpin, mut lines: mpsc::Receiver<By
 }
 
 impl Bridge {
-    /// Takes all that the client writes.
+    /// Reads and dispatches the client's messages until stdin ends.
     async fn read(self: &Arc<Self>, stdin: impl AsyncRead + Unpin, open: &ClientTasks) {
         let ends = || b"\n".to_vec();
         let codec = AnyDelimiterCodec::new_with_max_length(ends(), ends(), MESSAGE_BYTES_MAX);
@@ -206,7 +206,8 @@ impl Bridge {
                 }
                 Some(Err(AnyDelimiterCodecError::MaxChunkLengthExceeded)) => {
                     self.refuse("a message is longer than 16 MiB").await;
-                    // The reader says once that it stopped, and goes on with the next line.
+                    // After an error the reader yields `None` once, then continues with the next
+                    // line.
                     drop(messages.next().await);
                 }
                 Some(Err(AnyDelimiterCodecError::Io(_))) | None => return,
@@ -214,11 +215,11 @@ impl Bridge {
         }
     }
 
-    /// Takes a message of the client's. Requests are answered beside each other.
+    /// Dispatches one client message. Requests run concurrently.
     async fn take(self: &Arc<Self>, message: Bytes, open: &ClientTasks, before: &mut Before) {
         let value: Value = serde_json::from_slice(&message).unwrap_or_default();
         let seen = inspect(&message);
-        // An answer goes at once: the request before it may wait for that.
+        // Send a response immediately, because the previous request may be waiting for it.
         if !matches!(seen, ServerMessage::Response(_)) {
             drop(tokio::time::timeout(before.most, before.heard.cancelled()).await);
         }
@@ -240,7 +241,7 @@ impl Bridge {
                     self.cancels().insert(token, cancel.clone());
                 }
                 let tasks = match &*method {
-                    // It has no end of its own.
+                    // A subscription never ends by itself.
                     LISTEN => &open.streams,
                     _ => &open.asked,
                 };
@@ -272,20 +273,21 @@ impl Bridge {
         }
     }
 
-    /// Tells the client of a message that has no id to answer to.
+    /// Sends the client an error for a message that has no usable ID.
     async fn refuse(&self, text: &str) {
         let error = reply::error(400, None, -32_700, text, None);
         self.answer(error.body.into()).await;
     }
 
-    /// Sends what nobody answers.
+    /// Sends a notification or a response, neither of which gets a reply.
     async fn tell(&self, message: &Bytes, value: &Value, method: &str) {
         if let Err(fault) = self.post(message, value, method).await {
             tracing::warn!(%fault, "a message was not forwarded");
         }
     }
 
-    /// Sends a request and passes on all that comes for it. It has an answer in any case.
+    /// Sends a request and relays all messages for it. On failure the client gets an error
+    /// response.
     async fn ask(
         &self,
         id: &Id,
@@ -316,11 +318,11 @@ impl Bridge {
         value: &Value,
         heard: &CancellationToken,
     ) -> Result<(), RelayFault> {
-        // A session that is being begun anew is waited for.
+        // Wait for any session renewal in progress.
         drop(self.renewing.lock().await);
         let session = self.session().id.clone();
         let mut response = self.post(message, value, method).await?;
-        // The server has forgotten the session, so it has not taken the request either.
+        // The server has forgotten the session, so it did not process the request; retry it.
         if response.0.status == StatusCode::NOT_FOUND && session.is_some() {
             self.renew(session).await?;
             response = self.post(message, value, method).await?;
@@ -364,7 +366,7 @@ impl Bridge {
         }
     }
 
-    /// An answer in one piece.
+    /// Relays a response that is not an event stream.
     async fn pass_whole(
         &self,
         id: &Id,
@@ -381,7 +383,7 @@ impl Bridge {
         Ok(())
     }
 
-    /// Passes on the messages of a stream until the answer to `id`, or to its end.
+    /// Relays a stream's messages until the response to `id` arrives or the stream ends.
     async fn pass_events(
         &self,
         mut body: ReplyBody,
@@ -425,7 +427,7 @@ impl Bridge {
         Ok(EventStreamEnd::Open { last, retry })
     }
 
-    /// What of an answer later requests must say.
+    /// Stores the protocol version or header parameters of a response, which later requests need.
     fn note(&self, method: &str, answer: &Bytes) {
         if method == "initialize" {
             let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
@@ -439,8 +441,8 @@ impl Bridge {
         }
     }
 
-    /// Answers a question of the server's that comes when the client has closed its end, so that
-    /// the tool which asks does not wait for it.
+    /// Responds to a server request that arrives after the client has closed stdin, so that the
+    /// requesting tool does not wait for it.
     async fn decline(&self, id: &Id, method: &str) {
         let answer = match method {
             "ping" => format!(r#"{{"jsonrpc":"2.0","id":{},"result":{{}}}}"#, id.token()).into(),
@@ -449,8 +451,8 @@ impl Bridge {
         self.tell(&answer.into(), &Value::Null, "").await;
     }
 
-    /// Begins another session as the client began the first, in the place of the one that the
-    /// server has forgotten; the client need not know.
+    /// Replaces a session that the server has forgotten, by replaying the client's `initialize`.
+    /// The client does not notice.
     async fn renew(&self, forgotten: Option<HeaderValue>) -> Result<(), RelayFault> {
         let _alone = self.renewing.lock().await;
         if self.session().id != forgotten {
@@ -487,7 +489,7 @@ impl Bridge {
         Ok(())
     }
 
-    /// What the server says by itself, for as long as it has a stream for it.
+    /// Relays server-initiated messages for as long as the server offers a stream for them.
     async fn listen(&self) {
         let (mut last, mut wait) = (None, RETRY_PAUSE);
         while !self.end.is_cancelled() {
@@ -504,13 +506,15 @@ impl Bridge {
             };
             match ended {
                 Ok(EventStreamEnd::Open { last: seen, retry }) => (last, wait) = (seen, retry),
-                // No such stream, or no longer: what is asked is answered all the same.
+                // The server offers no such stream, or no longer does. Requests still work without
+                // it.
                 Err(RelayFault::Wordless(status)) if status != StatusCode::NOT_FOUND => return,
                 Ok(EventStreamEnd::Answered)
                 | Err(RelayFault::SignIn(_) | RelayFault::Token(_)) => {
                     return;
                 }
-                // It comes back, or the next request begins a session anew.
+                // Retry with backoff: the server may return, or the next request renews the
+                // session.
                 Err(RelayFault::Broken(_) | RelayFault::Unsent(_) | RelayFault::Wordless(_)) => {
                     wait = (wait * 2).min(RETRY_PAUSE_MAX);
                 }
@@ -526,7 +530,7 @@ impl Bridge {
     async fn leave(&self) {
         if self.session().id.is_some() {
             let sent = self.send(Method::DELETE, self.headers(), Bytes::new());
-            // Servers forget sessions by themselves, too.
+            // Best effort, since servers also expire sessions.
             drop(tokio::time::timeout(RETRY_PAUSE, sent).await);
         }
     }
@@ -576,7 +580,7 @@ impl Bridge {
     }
 
     async fn answer(&self, message: Bytes) {
-        // A client that has gone reads nothing.
+        // Sending fails only if the client has exited.
         drop(self.answers.send(message).await);
     }
 

@@ -28,22 +28,22 @@ const SCOPE: &str = "`valid` means that the records match their hashes and signa
                      earlier checkpoint (--known), so that\neven the key's holder cannot rewrite \
                      earlier records unnoticed.\n";
 
-/// Why the demo did not come to its end.
+/// Why the demo failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DemoError {
-    /// A call had no answer.
+    /// A call got no response.
     #[error(transparent)]
     Agent(#[from] AgentError),
-    /// A file of the demo's own.
+    /// A file in the demo's directory cannot be read or copied.
     #[error("cannot read or copy a file in the demo's directory")]
     File(#[from] io::Error),
-    /// The book of a demo is sound, and its broken copy is not.
+    /// An unexpected result, such as an invalid audit log or a tampered copy that verifies.
     #[error("unexpected result in the demo: `{0}`; please report this bug")]
     Verdict(&'static str),
-    /// The gate.
+    /// The gateway failed.
     #[error(transparent)]
     Trial(#[from] TrialError),
-    /// What is asked for does not exist yet.
+    /// An unsupported number of nodes.
     #[error("the demo runs with 1 or 3 nodes; pass `--nodes 3`, or omit the flag")]
     Nodes,
 }
@@ -57,7 +57,7 @@ pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), 
     }
     let home = TempDir::with_prefix("tollbook-demo-")?;
     let dir = home.path().join("node");
-    // A policy that counts by the hour should not meet its end half way.
+    // Hourly limits must not reset in the middle of the demo.
     let clock = Clock::away_from_the_hour();
     let trial = Trial::start(
         &dir,
@@ -115,7 +115,7 @@ async fn play(
     Ok(calls)
 }
 
-/// A grant that works, until it is revoked.
+/// Shows a grant that works until it is revoked.
 async fn revoked(trial: &Trial, show: &mut dyn FnMut(&str)) -> Result<u64, DemoError> {
     show("\nA grant is revoked between two calls");
     let grant: Granted = trial
@@ -135,7 +135,7 @@ async fn revoked(trial: &Trial, show: &mut dyn FnMut(&str)) -> Result<u64, DemoE
     Ok(2)
 }
 
-/// Verifies the book, then a copy with one byte flipped.
+/// Verifies the audit log, then a copy with one bit flipped.
 fn inspect(dir: &Path, copy: &Path, show: &mut dyn FnMut(&str)) -> Result<(), DemoError> {
     show("Verifying the audit log offline:\n");
     let report = verify(dir, &VerifyOptions::default());
@@ -173,7 +173,7 @@ fn indented(report: &Report) -> String {
         .collect()
 }
 
-/// Copies a log and flips one byte in the middle of its first segment.
+/// Copies a log and flips one bit in the middle of its first segment.
 fn flip_one_byte(log: &Path, copy: &Path) -> io::Result<(String, usize)> {
     copy_tree(log, copy)?;
     let segments = copy.join("seg");
@@ -220,7 +220,7 @@ fn records(trial: &Trial) -> u64 {
         .read(|state| state.head().map_or(0, tollbook_audit::Head::size))
 }
 
-/// Verdict and rule of the newest intent at or after record `from`, as the book has them.
+/// The decision and rule of the newest intent in the audit log, at or after record `from`.
 fn decided(dir: &Path, from: u64) -> Result<(String, Option<String>), DemoError> {
     let mut found = ("?".to_owned(), None);
     for record in Records::open(dir, from)? {

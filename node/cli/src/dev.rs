@@ -15,7 +15,7 @@ use crate::dev_gateway::{Granted, Trial, TrialError, TrialPorts};
 use crate::dev_scene::SampleScene;
 use crate::serve::StopSignal;
 
-/// The policy of the grant that is made, and its name.
+/// The policy of the development grant, and its name.
 const POLICY: &str = include_str!("../../../deploy/policies/refund-over-100-unsafe.json");
 const NAME: &str = "refund-over-100";
 
@@ -25,30 +25,28 @@ const LAST_START: &str = "dev.json";
 const LOCKED_NOTICE: &str = "The two-person mode is `everything`, so no sample data is added and \
     the grant is not renewed.\nIf it has expired, request `tollbook grant extend dev`.\n";
 
-/// What clients were configured with, so that it works again after the next start.
+/// The ports and token that clients were configured with, which the next start reuses.
 #[derive(Default, Serialize, Deserialize)]
 struct LastStart {
     ports: TrialPorts,
     token: String,
 }
 
-/// Why it does not run.
+/// Why the development node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
-    /// No temporary directory.
     #[error("cannot create a temporary directory; pass one with `--dir`")]
     Temporary(#[source] std::io::Error),
-    /// The gate.
+    /// The gateway failed.
     #[error(transparent)]
     Trial(#[from] TrialError),
-    /// No signal handler.
     #[error("cannot listen for signals")]
     Signal(#[source] std::io::Error),
 }
 
-/// Runs until it is told to stop, or its terminal ends; `show` gets what to try. Without a
-/// directory a temporary one is made, and removed at the end; a named one is kept, and the next
-/// start has the same addresses and the same token.
+/// Runs until a stop signal arrives or the terminal closes; `show` gets the usage instructions.
+/// Without `dir`, a temporary directory is created, and removed at the end. A named directory is
+/// retained, and the next start has the same addresses and token.
 pub async fn run(
     dir: Option<PathBuf>,
     port: u16,
@@ -105,7 +103,7 @@ async fn serve(
     } else {
         None
     };
-    // Whoever keeps the token elsewhere types it in.
+    // Without a sign-in link, the user enters the admin token in the console.
     let console = trial.running.node.console_link().unwrap_or_default();
     let mut text = what_to_try(trial, &grant, home, &console);
     if has_changed && !last.token.is_empty() {

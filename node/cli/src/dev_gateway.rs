@@ -21,85 +21,80 @@ use tollbook_state::{CommandResult, State};
 
 use crate::sample::Sample;
 
-/// Who a trial's changes are by, in the book.
+/// The actor that the audit log records for this module's changes.
 const ACTOR: &str = "trial";
 
-/// A node and the sample server.
+/// A running node and the sample server behind it.
 #[derive(Debug)]
 pub struct Trial {
-    /// The node.
     pub running: Running,
-    /// The sample server.
     pub sample: Sample,
     /// The sample server's id in the node.
     pub server: ServerId,
     tasks: TaskTracker,
 }
 
-/// The ports of an earlier start, to be used again where they are still free; 0 is none.
+/// The ports of an earlier start, which are reused if they are still free; 0 means none.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct TrialPorts {
-    /// Of the data plane.
+    /// The listener for MCP clients.
     pub data: u16,
-    /// Of the admin plane.
+    /// The admin listener.
     pub admin: u16,
-    /// Of the sample server.
+    /// The sample server's listener.
     pub sample: u16,
 }
 
-/// A grant that was made, with its token.
+/// A grant with its token.
 #[derive(Debug)]
 pub struct Granted {
-    /// Its handle.
     pub id: GrantId,
-    /// Its token, which is shown once.
+    /// The token in plain text; the node stores only its hash.
     pub token: Token,
-    /// Where its calls go.
+    /// The URL to which the grant's calls are sent.
     pub endpoint: String,
 }
 
-/// Why a trial does not begin.
+/// Why the development gateway could not be started or configured.
 #[derive(Debug, thiserror::Error)]
 pub enum TrialError {
-    /// A change was not taken.
+    /// The node rejected a change.
     #[error("the node rejected `{what}`: {answer}")]
     Change {
-        /// Of what.
+        /// The kind of object that was changed.
         what: &'static str,
-        /// What it said.
+        /// The node's result or error.
         answer: String,
     },
-    /// The directory.
+    /// The data directory cannot be created or opened.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// The node.
+    /// The node failed to start.
     #[error(transparent)]
     Node(#[from] NodeError),
     /// A policy with errors.
     #[error("the policy `{name}` has errors; see `tollbook policy check`")]
     Policy {
-        /// Its name.
         name: String,
     },
-    /// The sample server.
     #[error("cannot start the sample server")]
     Sample(#[source] std::io::Error),
 }
 
 impl Trial {
-    /// Starts both. The directory is made where it does not exist or is empty.
+    /// Starts the node and the sample server. A missing or empty data directory is initialized.
     pub async fn start(dir: &Path, port: u16, start: StartOptions) -> Result<Self, TrialError> {
         Self::start_with(dir, (port, TrialPorts::default()), start).await
     }
 
-    /// The same. A `port` other than 0 goes before the directory's setting, and that before the
-    /// `former` one.
+    /// Like [`Self::start`]. A nonzero `port` overrides the directory's setting, which in turn
+    /// overrides the `former` port.
     pub async fn start_with(
         dir: &Path,
         (port, former): (u16, TrialPorts),
         start: StartOptions,
     ) -> Result<Self, TrialError> {
-        // Only what is not there yet is made: a directory with something wrong must say so.
+        // Initialize only a missing or empty directory, so that a damaged one reports its error.
         let is_new = std::fs::read_dir(dir).map_or(true, |mut found| found.next().is_none());
         let dir = if is_new {
             Dir::init(dir, &config(port))?
@@ -150,7 +145,7 @@ impl Trial {
         self.put_server_with(name, url, Command::ServerPut).await
     }
 
-    /// The same, with the command that `wrap` makes of the change.
+    /// Like [`Self::put_server`], but `wrap` turns the change into the command.
     pub(crate) async fn put_server_with(
         &self,
         name: &str,
@@ -167,7 +162,7 @@ impl Trial {
         if self.is_locked() && old.as_ref().and_then(Upstream::url) == Some(&url) {
             return Ok(server);
         }
-        // Options that somebody has set, such as signed requests, stay.
+        // Preserve options that a user has set, such as signed requests.
         let upstream = match &mut old {
             Some(Upstream::Extended { url: own, .. }) => {
                 own.clone_from(&url);
@@ -201,7 +196,7 @@ impl Trial {
         .await
     }
 
-    /// Makes a grant for a server under a policy, or with none.
+    /// Creates a grant for a server, with or without a policy.
     pub async fn grant(
         &self,
         label: &str,
@@ -211,7 +206,7 @@ impl Trial {
         self.grant_to(None, label, server, policy).await
     }
 
-    /// The same with an owner, and a lifetime in days.
+    /// Like [`Self::grant`], with an optional owner and lifetime in days.
     pub async fn grant_to(
         &self,
         terms: Option<(&str, u64)>,
@@ -244,8 +239,8 @@ impl Trial {
         })
     }
 
-    /// Makes the grant of this token valid for another day, unless that needs approval. None: it is
-    /// revoked or forgotten, or has another token by now.
+    /// Makes this token's grant valid for another day, unless that needs approval. `None` if the
+    /// grant is revoked or deleted, or now has another token.
     pub async fn renew(&self, token: Token) -> Result<Option<Granted>, TrialError> {
         let id = GrantId(token.id());
         let grant = self
@@ -299,13 +294,13 @@ impl Trial {
         self.put("revocation", revoke).await
     }
 
-    /// Where calls to a server go.
+    /// The gateway's endpoint URL for a server.
     pub fn endpoint(&self, server: ServerId) -> String {
         let base = self.running.node.base_url();
         format!("{base}/mcp/{}/", Uuid::from_bytes(server.0))
     }
 
-    /// Stops both in good order.
+    /// Stops the node and the sample server gracefully.
     pub async fn stop(self) {
         self.running.stop().await;
         self.sample.stop();
@@ -360,7 +355,7 @@ async fn if_free(port: u16) -> u16 {
     if is_free { port } else { 0 }
 }
 
-/// A node on this machine alone; ports that are not asked for are any free ones.
+/// The configuration of a loopback-only node. Ports other than `port` are any free ones.
 fn config(port: u16) -> Config {
     let mut config = Config::default();
     config.node.id = 1;

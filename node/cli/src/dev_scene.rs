@@ -22,9 +22,9 @@ const TEAMS: [(&str, &str); 4] = [
     ("product", "issues"),
 ];
 const USERS_PER_TEAM: u64 = 5;
-/// Calls before the first output.
+/// The number of calls made before the first output.
 const FIRST_CALLS: u64 = 240;
-/// Nothing listens at this server once its tools are pinned.
+/// This server is stopped once its tools are pinned.
 const FAILING: &str = "issues";
 /// This tool's description changes after it was pinned.
 const CHANGED: (&str, &str) = ("chat", "update_message");
@@ -59,7 +59,7 @@ impl SampleScene {
                     format!("{team}-{number}"),
                 );
                 let cluster = &trial.running.node.cluster;
-                // A kept directory has the grant of the last start, but not its token.
+                // A reused directory has the grant of the last start, but not its token.
                 if let Some(old) = cluster.read(|state| Some(state.grant_by_label(&label)?.id)) {
                     trial.revoke(old).await?;
                 }

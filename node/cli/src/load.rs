@@ -44,28 +44,28 @@ use self::requests::CALLS_MAX;
 use self::run::{Hand, LoadRun, Site};
 use self::stats::LoadTally;
 
-/// Connections where calls wait for one another, unless somebody says how many.
+/// The default number of connections in a closed-loop run.
 const LINES: usize = 16;
-/// Connections that may be opened where calls do not wait, unless somebody says how many.
+/// The default limit on connections in a run with a fixed schedule.
 const LINES_MAX: usize = 512;
-/// Connections to begin with, where the first call tells how many will be in use.
+/// The most connections opened before the run. The first call's latency sets the actual number.
 const LINES_AT_FIRST_MAX: usize = 64;
-/// How often there is news of a run.
+/// The interval between progress reports.
 const NEWS_EVERY: Duration = Duration::from_secs(1);
 
-/// A token for an endpoint, as its header has it.
+/// An endpoint's token, as an `Authorization` header value.
 #[derive(Clone, Debug)]
 pub(crate) struct BearerHeader(HeaderValue);
 
-/// What is to be measured, and how.
+/// The settings of a load test.
 #[derive(Debug)]
 pub(crate) struct Asked {
-    /// One, or the direct one and the gate: URL and token of each.
+    /// The URL and token of one endpoint, or of the direct server and the gateway.
     pub(crate) endpoints: Vec<(String, Option<BearerHeader>)>,
     pub(crate) call: LoadCall,
     pub(crate) pace: Pace,
     pub(crate) length: Duration,
-    /// None: the newest that the endpoint speaks.
+    /// The MCP revision. `None` selects the newest that the endpoint supports.
     pub(crate) revision: Option<Version>,
     pub(crate) connections: Option<usize>,
     pub(crate) threads: usize,
@@ -73,17 +73,18 @@ pub(crate) struct Asked {
     pub(crate) within: Duration,
 }
 
-/// What a run has to tell while it goes on.
+/// A progress event of a run.
 #[derive(Debug)]
 pub(crate) enum News {
-    /// What is called, by whose choice, and where.
+    /// The run is starting: the tool or method, whether it was chosen automatically, and each
+    /// endpoint's URL and revision.
     Begins {
         called: String,
         is_tool: bool,
         is_our_choice: bool,
         servers: Vec<(String, String)>,
     },
-    /// How the last second was.
+    /// The statistics of the last second.
     Goes {
         seconds: f64,
         of: f64,
@@ -97,37 +98,36 @@ pub(crate) enum News {
 /// Why nothing was measured.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoadTestError {
-    /// What answers does not speak MCP.
+    /// The endpoint does not speak MCP.
     #[error(
         "{url} does not respond as an MCP server: {said}; check the path, which is often `/mcp`"
     )]
     Answer { url: String, said: String },
-    /// A tool wants more than was given.
+    /// A required argument of the tool is missing.
     #[error("tool `{tool}` needs the argument `{missing}`; pass `--arguments JSON`")]
     Argument { tool: String, missing: String },
-    /// More calls than there are ids.
+    /// The run needs more request IDs than there are.
     #[error(
         "the run would make {calls} calls, but the limit is {CALLS_MAX}; shorten it or lower the \
          rate"
     )]
     Calls { calls: u64 },
-    /// Nobody listens.
+    /// The connection could not be opened.
     #[error("cannot connect to {url}; start the server, or check the host and port")]
     Connect {
         url: String,
         #[source]
         source: io::Error,
     },
-    /// The first call went wrong, so the others would.
+    /// The first call failed, so the others would too.
     #[error("the first call to {url} failed: {said}; nothing was measured")]
     FirstCall { url: String, said: String },
-    /// It takes connections, and no more.
+    /// The endpoint did not respond in time.
     #[error(
         "{url} did not respond within {} s; check the server, or raise `--timeout`",
         within.as_secs_f64()
     )]
     Late { url: String, within: Duration },
-    /// No such tool.
     #[error("the server has no tool `{tool}`; it has: {has}")]
     NoTool { tool: String, has: String },
     /// The server speaks another revision.
@@ -140,19 +140,19 @@ pub(crate) enum LoadTestError {
     /// A signal came before the first call.
     #[error("stopped before anything was measured")]
     Stopped,
-    /// This machine.
+    /// A local resource could not be set up.
     #[error("cannot set up threads, timers or signal handlers")]
     System(#[from] io::Error),
-    /// It wants to know who asks.
+    /// The endpoint requires authentication.
     #[error("{url} requires a valid token ({status}); pass `--token-file FILE`")]
     Token { url: String, status: StatusCode },
-    /// No URL of an endpoint.
+    /// The URL is not a valid endpoint.
     #[error(transparent)]
     Url(TargetError),
 }
 
 impl BearerHeader {
-    /// None: no header can hold it.
+    /// `None` if the token is not a valid header value.
     pub(crate) fn new(text: &str) -> Option<Self> {
         let mut header = HeaderValue::try_from(format!("Bearer {text}")).ok()?;
         header.set_sensitive(true);
@@ -169,7 +169,7 @@ impl BearerHeader {
     }
 }
 
-/// Measures until the time is over or somebody ends it; a second signal ends it at once.
+/// Measures until the time is over or a stop signal arrives. A second signal ends it immediately.
 pub(crate) async fn run(
     asked: &Asked,
     tell: &mut dyn FnMut(&News),
@@ -184,14 +184,15 @@ pub(crate) async fn run(
     let hands = run.start()?;
     let stopped = watch(&run, &hands, &mut signal, tell).await;
     let mut busy = 0.0_f64;
-    // Threads that were left alone in the end still work.
+    // After a second signal some threads are still running; do not join them.
     for hand in hands.into_iter().filter(|hand| hand.has_ended()) {
         busy = busy.max(hand.busy()?);
     }
     Ok(report(asked, &run, begun, stopped, busy))
 }
 
-/// Tells how the run goes until it is over; when it was ended early, if it was.
+/// Reports progress until the run is over. If it was stopped early, returns when, in nanoseconds
+/// since its start.
 async fn watch(
     run: &LoadRun,
     hands: &[Hand],
@@ -219,7 +220,7 @@ async fn watch(
             _ = news.tick() => goes(run, tell),
         }
     }
-    // Whoever waits for the last answers only has ended nothing.
+    // A signal that arrives while only the last responses are pending is not an early stop.
     stopped.filter(|at| *at < run.length())
 }
 
@@ -229,7 +230,7 @@ fn goes(run: &LoadRun, tell: &mut dyn FnMut(&News)) {
     }
     let at = clock::now().saturating_sub(run.begin());
     let recent = run.look();
-    // Times of two endpoints together say nothing of either.
+    // Latencies mixed from two endpoints are meaningless.
     let is_one = run.sites().len() == 1;
     let millis = |us: Option<f64>| us.filter(|_| is_one).map(|us| us / 1_000.0);
     tell(&News::Goes {
@@ -242,14 +243,14 @@ fn goes(run: &LoadRun, tell: &mut dyn FnMut(&News)) {
     });
 }
 
-/// Gets to know the endpoints, and makes a call to each.
+/// Probes the endpoints, and makes one call to each.
 async fn prepare(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Vec<Site>, LoadTestError> {
     let mut contacts = Vec::new();
     for (url, token) in &asked.endpoints {
         let contact = Contact::make(url, token.clone(), asked.revision, asked.within);
         contacts.push(contact.await?);
     }
-    // A gate shows no tool that it would not let pass.
+    // Choose from the last endpoint's tools, because a gateway lists only those that it allows.
     let chooses = contacts
         .last()
         .ok_or(LoadTestError::Url(TargetError::Scheme))?;
@@ -286,14 +287,14 @@ async fn prepare(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Vec<Site>
     Ok(sites)
 }
 
-/// Connections at first and at most, by how many nanoseconds a call takes.
+/// The initial and maximum number of connections, given that one call took `took` nanoseconds.
 fn lines(asked: &Asked, took: u64) -> (usize, usize) {
     let Some(rate) = asked.pace.most() else {
         let lines = asked.connections.unwrap_or(LINES).max(asked.threads);
         return (lines, lines);
     };
     let most = asked.connections.unwrap_or(LINES_MAX).max(asked.threads);
-    // Twice as many as are on their way at once, if all take as long.
+    // Twice the expected number of in-flight calls, if all take as long.
     let on_way = plan::whole(rate * 2.0 * took as f64 / SECOND as f64);
     let at_first = usize::try_from(on_way).unwrap_or(usize::MAX);
     (

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
 
-/// With the system's allocator an eighth of a call's time went to it.
+/// The system allocator took an eighth of each call's time.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

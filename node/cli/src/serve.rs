@@ -24,48 +24,45 @@ use tollbook_upstream::clock::Clock;
 
 use self::log::{ProcessLog, say};
 
-/// What `tollbook serve` was asked for, beside the directory.
+/// The options of `tollbook serve`, other than the data directory.
 #[derive(Clone, Debug, Default)]
 pub struct Serve {
     /// A file that overrides the directory's own configuration.
     pub config: Option<PathBuf>,
     /// Create the directory if it is empty.
     pub init: bool,
-    /// Go on though the machine's clock is far from the log's.
+    /// Start even if the system clock is far from the audit log's time.
     pub accept_clock: bool,
     /// Write a line for each frame to this file or FIFO as it is applied.
     pub frames_to: Option<PathBuf>,
 }
 
-/// Why a node ended other than in good order.
+/// Why a node did not start, or did not stop gracefully.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The directory could not be created.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// The directory.
+    /// The data directory is invalid or unreadable.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// The file for frames.
+    /// The `--frames-to` file cannot be opened.
     #[error("cannot open `{path}` for `--frames-to`")]
     FramesTo {
-        /// The file.
         path: String,
-        /// Why.
         source: std::io::Error,
     },
-    /// It stopped itself; the log line before says why.
+    /// The node stopped itself; the process log says why.
     #[error("the node stopped itself after an error")]
     Failed,
-    /// It did not start.
+    /// The node failed to start.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// No signal handler.
     #[error("cannot listen for signals")]
     Signal(#[source] std::io::Error),
 }
 
-/// Serves until SIGTERM or SIGINT, then stops in good order.
+/// Serves until SIGTERM or SIGINT, then stops gracefully.
 pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
     let dir = Dir::at(dir).with_config_file(serve.config.as_deref());
     let repaired = dir.remove_group_access();
@@ -122,7 +119,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
         () = stop.wait() => {
             say(Level::INFO, "stopping: accepting no new calls; waiting for in-flight calls");
         }
-        // It failed, or consensus ended.
+        // The node failed, or consensus ended.
         () = stopping.cancelled() => {}
         () = node.cluster.ended() => {}
         () = others.handle(&node.reloader, &log) => {}
@@ -151,7 +148,7 @@ pub(crate) async fn wait_in_maintenance() -> Result<(), ServeError> {
     Ok(())
 }
 
-/// SIGTERM and SIGINT, and for what runs in a terminal that the terminal was closed.
+/// Listens for SIGTERM and SIGINT, and optionally for SIGHUP when the terminal closes.
 #[derive(Debug)]
 pub struct StopSignal {
     terminate: Signal,
@@ -160,7 +157,7 @@ pub struct StopSignal {
 }
 
 impl StopSignal {
-    /// From now on these signals ask for an orderly stop.
+    /// Installs the handlers, so that these signals request a graceful stop.
     pub fn new() -> std::io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -169,7 +166,7 @@ impl StopSignal {
         })
     }
 
-    /// The same, and the end of the terminal too.
+    /// Like [`Self::new`], but SIGHUP also requests a stop.
     pub fn in_terminal() -> std::io::Result<Self> {
         Ok(Self {
             hangup: Some(signal(SignalKind::hangup())?),
@@ -177,7 +174,7 @@ impl StopSignal {
         })
     }
 
-    /// Until one comes.
+    /// Waits for the next signal.
     pub async fn wait(&mut self) {
         let hangup = async {
             match &mut self.hangup {
@@ -198,7 +195,7 @@ impl StopSignal {
 struct OtherSignals([Signal; 3]);
 
 impl OtherSignals {
-    /// From now on they end nothing.
+    /// Installs the handlers, so that these signals no longer terminate the process.
     fn new() -> std::io::Result<Self> {
         Ok(Self([
             signal(SignalKind::hangup())?,
@@ -227,8 +224,8 @@ impl OtherSignals {
     }
 }
 
-/// A line for each frame: number, first record, hash. For comparing the book with what was applied
-/// from outside; a reader that stops reading stops the node.
+/// A hook that writes each frame's number, first record and hash, so that an external tool can
+/// compare the audit log with what was applied. A reader that stops reading blocks the node.
 fn report_frames(path: &Path) -> Result<tollbook_raft::FrameHook, ServeError> {
     let file = File::options().append(true).create(true).open(path);
     let file = file.map_err(|source| ServeError::FramesTo {
@@ -261,7 +258,7 @@ fn raise_descriptor_limit() {
     }
 }
 
-/// No core dump and no debugger of another user: the process holds tokens and keys.
+/// Disables core dumps and tracing by debuggers, because the process holds tokens and keys.
 fn keep_memory_private() {
     let none = Rlimit {
         current: Some(0),

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use tollbook_control::names::is_invisible;
 
-/// A text as a terminal may have it, and no longer than `chars_max`.
+/// Makes text safe for a terminal, and truncates it to `chars_max` characters.
 pub(crate) fn shown(text: &str, chars_max: usize) -> String {
     let mut chars = text.chars();
     let mut shown: String = chars.by_ref().take(chars_max).map(visible).collect();
@@ -20,7 +20,7 @@ pub(crate) fn plural<N: Copy + Display + PartialEq + From<u8>>(number: N, noun: 
     format!("{number} {noun}{ending}")
 }
 
-/// What may be written to a terminal: one cell a character, nothing that moves the cursor.
+/// Replaces a character that is invisible or could move the terminal's cursor.
 pub(crate) fn visible(c: char) -> char {
     match c {
         '\t' => ' ',
@@ -30,7 +30,8 @@ pub(crate) fn visible(c: char) -> char {
     }
 }
 
-/// For an attribute or a text: what XML 1.0 cannot hold at all becomes U+FFFD.
+/// Escapes text for an XML or HTML attribute or element. Characters that XML 1.0 forbids become
+/// U+FFFD.
 pub(crate) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
@@ -40,7 +41,7 @@ pub(crate) fn escaped(text: &str) -> String {
             '>' => escaped.push_str("&gt;"),
             '"' => escaped.push_str("&quot;"),
             '\'' => escaped.push_str("&apos;"),
-            // As themselves, parsers would make spaces of them.
+            // XML parsers would turn these into spaces in an attribute.
             '\t' | '\n' | '\r' => escaped.push_str(&format!("&#{};", u32::from(c))),
             '\0'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => escaped.push('\u{fffd}'),
             c => escaped.push(c),
@@ -49,11 +50,13 @@ pub(crate) fn escaped(text: &str) -> String {
     escaped
 }
 
-/// A text that somebody decides on: each character that cannot be seen is named, as `<U+200B>`.
+/// Spells out each invisible character, as in `<U+200B>`, for text on which a user bases a
+/// decision.
 pub(crate) fn spelled_out(text: &str) -> String {
     let mut spelled = String::with_capacity(text.len());
     for c in text.chars() {
-        // The standard library escapes controls, marks, odd spaces and what is not assigned.
+        // The standard library escapes control characters, combining marks, unusual spaces and
+        // unassigned code points.
         let is_escaped = !c.is_ascii_punctuation() && c.escape_debug().len() > 1;
         let is_filler = matches!(
             c,

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use tollbook_control::offline::backup::STATE;
 
-/// Why an archive gave no backup.
+/// Why no backup could be unpacked from an archive.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UnpackError {
     #[error(

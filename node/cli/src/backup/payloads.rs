@@ -21,7 +21,7 @@ use tollbook_control::offline::backup::{BackupError, io_error};
 use super::{CreateError, LOG};
 use crate::client::{AdminClient, ClientError};
 
-/// Has the index of the record from which the next update checks and copies payloads. It has the
+/// The file with the record index from which the next update checks and copies payloads. It has the
 /// format of [`EXPIRED_FILE`].
 const COPIED_FILE: &str = "copied";
 /// Bytes that one request asks for, unless a single payload is larger.
@@ -163,7 +163,7 @@ fn fetch(client: &AdminClient, root: &Path, run: &[PayloadRef]) -> Result<(), Cr
                 file.write_all_at(part(from.at, end_of(to)).unwrap_or_default(), from.at)?;
             }
         }
-        // A crash before the sync may lose them; the next update copies them again.
+        // A crash before the sync may lose these payloads; the next update copies them again.
         file.sync_all()?;
         sync_parents(&path)
     };

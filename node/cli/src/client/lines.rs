@@ -11,7 +11,7 @@ use super::{AdminClient, ClientError};
 
 /// One record is at most 32 KiB.
 const RECORD_LINE_BYTES_MAX: usize = 64 << 10;
-/// A call's arguments and its result, each of which doubles at worst as a JSON string.
+/// Fits a call's arguments and its result, each of which at most doubles as a JSON string.
 const PAYLOAD_LINE_BYTES_MAX: usize = 4 * PAYLOAD_BYTES_MAX + RECORD_LINE_BYTES_MAX;
 
 impl AdminClient {
@@ -28,7 +28,8 @@ impl AdminClient {
         self.each_line(&url, request, RECORD_LINE_BYTES_MAX, line)
     }
 
-    /// The same for a query that is sent as a JSON body, and whose lines can hold payloads.
+    /// Like [`Self::lines`], but sends the query as a JSON body and allows lines that hold
+    /// payloads.
     pub fn post_lines<E: From<ClientError>>(
         &self,
         path: &[&str],
@@ -63,7 +64,7 @@ impl AdminClient {
             }
             Ok(())
         })?;
-        // A line without its end: the node broke off in the middle of it.
+        // An unterminated line means that the response was cut off.
         if pending.is_empty() {
             Ok(())
         } else {

@@ -14,7 +14,7 @@ use super::tls::NodeTrust;
 /// The data directory of a node that was installed from a package.
 const PACKAGED_DIR: &str = "/var/lib/tollbook";
 
-/// Where the node is, as flags say it. What they leave open the environment says.
+/// The node's location as given by flags. Environment variables fill in the rest.
 #[derive(Clone, Debug, Default)]
 pub struct NodeLocation {
     /// `--dir`.
@@ -29,8 +29,8 @@ pub struct NodeLocation {
 
 impl NodeLocation {
     /// Adds the environment (`TOLLBOOK_ADDR`, `TOLLBOOK_DIR`, `TOLLBOOK_TOKEN_FILE`,
-    /// `TOLLBOOK_CA_FILE`). A flag counts before a variable, and an address before a directory. If
-    /// nothing names a node, it is the packaged one, unless `TOLLBOOK_DIR` is set and empty.
+    /// `TOLLBOOK_CA_FILE`). A flag overrides a variable, and an address overrides a directory. The
+    /// default is the packaged node, unless `TOLLBOOK_DIR` is set and empty.
     #[must_use]
     pub fn completed(&self, variable: impl Fn(&str) -> Option<OsString>) -> Self {
         let set = |name| variable(name).filter(|value| !value.is_empty());
@@ -58,7 +58,7 @@ impl NodeLocation {
         }
     }
 
-    /// The URL of the admin listener, and how it must prove who it is.
+    /// The URL of the admin listener, and how its certificate is verified.
     pub(super) fn base(&self) -> Result<(Url, NodeTrust), ClientError> {
         let Some(addr) = &self.addr else {
             return base_of(&Dir::at(self.dir.as_ref().ok_or(ClientError::NoNode)?));
@@ -70,13 +70,13 @@ impl NodeLocation {
     }
 }
 
-/// Where the node in a directory serves, else where its configuration says that it would.
+/// The admin address of the running node in a data directory, or else the configured address.
 fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), ClientError> {
     let not_running = || ClientError::NotRunning {
         dir: dir.root().display().to_string(),
     };
     let url = match dir.run()? {
-        // After a crash another program may have that port by now, which must not get the token.
+        // After a crash another process may own that port, and must not receive the token.
         Some(run) if !run.is_alive() => return Err(not_running()),
         Some(run) => base(&run.admin)?,
         None if dir.is_joining() => {

@@ -48,7 +48,7 @@ impl SavedLogins {
         self.write(&self.0.join(ADDRESS_FILE), node.as_str())
     }
 
-    /// A temporary file can be read only by its owner.
+    /// Writes through a temporary file, which only its owner can read.
     fn write(&self, path: &Path, line: &str) -> io::Result<()> {
         let mut file = NamedTempFile::new_in(&self.0)?;
         writeln!(file, "{line}")?;

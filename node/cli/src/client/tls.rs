@@ -15,15 +15,16 @@ use tollbook_upstream::tls::{PrivateCa, trust};
 /// Which certificates are accepted.
 #[derive(Clone, Debug)]
 pub(super) enum NodeTrust {
-    /// Those of the system's CAs.
+    /// Certificates issued by the system's CAs.
     System,
-    /// Those of `--ca-file`.
+    /// Certificates issued by the CA in `--ca-file`.
     Ca(PrivateCa),
-    /// These, in DER, whatever their names and dates: the node's own directory lists them.
+    /// Exactly these DER certificates from the node's data directory, whatever their names and
+    /// dates.
     Exactly(Vec<Vec<u8>>),
 }
 
-/// Does the handshake.
+/// Performs the TLS handshake.
 pub(super) async fn encrypt(
     stream: TcpStream,
     host: &str,

@@ -13,7 +13,7 @@ use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::client::AdminClient;
 use crate::text::spelled_out;
 
-/// Between two looks of `list --follow`.
+/// The polling interval of `list --follow`.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 const SPACES_MAX: usize = 32;
 const HEADS: [&str; 8] = [
@@ -131,7 +131,8 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
     Ok(Exit::Done)
 }
 
-/// Outlasts elections and restarts, and ends when the token no longer opens the list.
+/// Polls for new requests. Continues through elections and restarts, and ends when the token is no
+/// longer accepted.
 fn follow(client: &AdminClient, mut all: Vec<AskedCall>, output: Output) -> Result<Exit, Failure> {
     let (mut printed, mut is_away) = (BTreeSet::new(), false);
     loop {
@@ -232,7 +233,8 @@ fn show(full: &AskedCallInFull, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Counts long runs of white space in JSON, which could push the rest of a value off the screen.
+/// Replaces each long run of white space in JSON with its length, because such a run could push the
+/// rest of a value off the screen.
 fn without_padding(json: &str) -> String {
     let (mut shown, mut run, mut count) = (String::new(), String::new(), 0);
     let mut letters = json.chars();

@@ -383,7 +383,8 @@ fn search(search: SearchArgs, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Prints each record as it comes, since a log may be longer than memory. Says whether any came.
+/// Prints each record as it arrives, since the log may not fit in memory. Returns whether there
+/// were any.
 fn records(
     client: &AdminClient,
     query: &[(&str, String)],
@@ -396,7 +397,7 @@ fn records(
     }
     client.lines(&["audit", "records"], query, |line| {
         let comma = !std::mem::take(&mut first);
-        // Only on a terminal: scripts count one line per record.
+        // Print the header only on a terminal, because scripts count one line per record.
         if !comma && output == Output::Table && io::stdout().is_terminal() {
             out::line(&record::header())?;
         }

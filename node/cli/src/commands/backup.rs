@@ -116,7 +116,7 @@ enum WhichGrants {
     Drop,
 }
 
-/// What a backup holds.
+/// The output of `backup create` and `backup verify`.
 #[derive(Serialize)]
 struct BackupSummary {
     backup: String,
@@ -124,14 +124,15 @@ struct BackupSummary {
     origin: String,
     taken: String,
     records: u64,
-    /// Above the newest signed checkpoint.
+    /// The number of records after the newest signed checkpoint.
     unsealed: u64,
-    /// From here on it was verified; an earlier backup had the rest. Absent: all of it was.
+    /// The first record verified by this run; an earlier run verified the rest. Absent if all
+    /// records were verified.
     #[serde(skip_serializing_if = "Option::is_none")]
     verified_from: Option<u64>,
     servers: usize,
     policies: usize,
-    /// Revoked and expired ones left out.
+    /// The number of grants, excluding revoked and expired ones.
     grants: usize,
     /// Whether a signed checkpoint covers the whole state.
     state_signed: bool,
@@ -141,7 +142,7 @@ struct BackupSummary {
     not_checked: Vec<String>,
 }
 
-/// What was restored.
+/// The output of `backup restore`.
 #[derive(Serialize)]
 struct RestoredNode {
     dir: String,
@@ -152,7 +153,7 @@ struct RestoredNode {
     grants: usize,
     counters: usize,
     credentials: usize,
-    /// No key was given that opens them.
+    /// Credentials that were not restored, because no key was given that decrypts them.
     lost_credentials: Vec<String>,
     lost_day_keys: usize,
     admin_token_file: String,
@@ -170,7 +171,7 @@ pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure
                 CreateError::Client(error) => Failure::Client(error),
             })?;
             record_completion(&client);
-            // The trust file has just come from the node, so there is nothing to say about it.
+            // The trust file has just come from the node, so the report need not mention it.
             made.report.trust = None;
             show(&backup, &made, output)
         }
@@ -341,7 +342,7 @@ fn apply_settings(config: &mut Config, file: Option<&Path>) -> Result<(), Failur
     Ok(())
 }
 
-/// What the operator must look at before the restored node serves.
+/// Prints the warnings that the operator must review before starting the restored node.
 fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
     for line in &made.not_checked {
         warn(&format!("not checked: {line}"));
@@ -374,7 +375,7 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
     ));
 }
 
-/// What opens the credentials, by the file that was named.
+/// Reads the key that decrypts a backup's secrets, from `--seal-key` or `--recovery-key`.
 pub(super) fn opens(
     seal: Option<&Path>,
     recovery: Option<&Path>,

@@ -17,7 +17,7 @@ use crate::text::shown;
 
 /// Characters of a name or path that are printed.
 const SHOWN_CHARS_MAX: usize = 300;
-/// Where people's tokens are kept for their clients, in the home folder.
+/// The folder, in the user's home, that stores grant tokens for MCP clients.
 const TOKENS: &str = ".tollbook";
 
 #[derive(Debug, Subcommand)]
@@ -104,7 +104,7 @@ pub(super) fn run(command: Clients, form: OutputForm) -> Result<Exit, Failure> {
     }
 }
 
-/// How a client of this person comes to a server on the gate.
+/// The settings with which this user's client reaches a server through the gateway.
 fn link(server: &str, endpoint: String) -> GateLink {
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("tollbook"));
     GateLink {
@@ -124,7 +124,7 @@ fn home() -> PathBuf {
     home.map_or_else(PathBuf::new, PathBuf::from)
 }
 
-/// A text from a client's file, safe for a terminal.
+/// Makes text from a client's file safe to print on a terminal.
 fn harmless(text: &str) -> String {
     shown(text, SHOWN_CHARS_MAX)
 }

@@ -121,7 +121,7 @@ fn token(node: NodeArgs, output: Output) -> Result<(), Failure> {
     let path = ["cluster", "tokens"];
     let made: JoinTokenMade = node.client()?.send(Method::POST, &path, &json!({}))?;
     match output {
-        // Alone, so that it can go straight into a file.
+        // Print only the token, so that it can be redirected to a file.
         Output::Table => out::line(&made.token)?,
         Output::Json | Output::Jsonl => out::json(&made)?,
     }
@@ -202,12 +202,12 @@ fn row(node: &ClusterNode) -> Vec<String> {
     ]
 }
 
-/// A tenth of a millisecond is what a person compares.
+/// Formats microseconds as milliseconds with one decimal, which is precise enough to compare.
 fn millis(micros: u64) -> String {
     format!("{}.{}", micros / 1000, micros % 1000 / 100)
 }
 
-/// The day of a time.
+/// The date part of an RFC 3339 timestamp.
 fn day(time: &str) -> &str {
     time.split('T').next().unwrap_or_default()
 }

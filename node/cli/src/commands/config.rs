@@ -91,7 +91,7 @@ fn check(asked: ConfigCheckArgs, output: Output) -> Result<Exit, Failure> {
         ..NodeArgs::default()
     };
     let (layers, is_initialized) = read(&node, asked.config)?;
-    // A data directory's own file, checked by itself, is no file for a new node.
+    // An existing node's own file is not checked as the configuration of a new node.
     let is_initialized = is_initialized || layers.clone().with_identity().is_ok();
     let mut findings = check_config(&layers.config);
     if !is_initialized {

@@ -35,7 +35,7 @@ pub(super) struct ConfineArgs {
     command: Vec<String>,
 }
 
-/// Runs the program to its end.
+/// Runs the stdio server until it exits.
 pub(super) fn run(given: ConfineArgs) -> Result<Exit, Failure> {
     let ConfineArgs {
         own,

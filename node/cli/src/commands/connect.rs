@@ -88,7 +88,7 @@ pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
         )
     };
     let joined = runtime.block_on(connect(target, access, stdin(), stdout()));
-    // A thread may still wait for the client's next line, which is not to come.
+    // Do not wait for the thread that may still be blocked on stdin.
     runtime.shutdown_background();
     joined.map_err(Failure::Stdout)?;
     Ok(Exit::Done)

@@ -17,7 +17,7 @@ use tollbook_upstream::text_files;
 
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
-/// Bytes that are read of standard input: more than a credential may have.
+/// The most bytes read from stdin. It exceeds the size limit of a credential.
 const INPUT_BYTES_MAX: u64 = 64 << 10;
 
 #[derive(Debug, Subcommand)]
@@ -202,7 +202,7 @@ fn set(set: CredentialSetArgs, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What was given is not repeated: it may be the value.
+/// A usage error that omits the argument, which may be the secret itself.
 fn wrong(name: &'static str) -> Failure {
     Failure::Argument {
         name,
@@ -211,7 +211,7 @@ fn wrong(name: &'static str) -> Failure {
     }
 }
 
-/// Reads a value from where it stands.
+/// Reads a secret from `file:PATH`, `env:VARIABLE` or `-` (stdin).
 pub(super) fn value(flag: &'static str, from: &str) -> Result<Zeroizing<String>, Failure> {
     if let Some(path) = from.strip_prefix("file:") {
         return Ok(read_secret(std::path::Path::new(path))?);

@@ -21,7 +21,7 @@ use self::files::ConfigFiles;
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::client::ClientError;
 
-/// Objects outside the files that are named; the rest is counted.
+/// The most unmanaged objects that a plan lists by name; the rest are counted.
 const UNMANAGED_SHOWN: usize = 10;
 
 /// Show what `tollbook apply` would add, change and remove

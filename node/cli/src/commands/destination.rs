@@ -112,7 +112,7 @@ pub(super) fn run(command: DestinationCommand, output: Output) -> Result<Exit, F
     Ok(Exit::Done)
 }
 
-/// Says what was done with an object.
+/// Prints the completed action and the object's name.
 pub(super) fn done(object: &ObjectName, what: &str, output: Output) -> Result<(), Failure> {
     match output {
         Output::Table => out::line(&format!("{what} {}", object.name)),

@@ -16,85 +16,77 @@ use super::out::message;
 use crate::client::ClientError;
 use crate::serve::log;
 
-/// What the program exits with.
+/// The process exit status. See [`Exit::code`] for the numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// Done, allowed, valid.
+    /// Success; the call is allowed, or the audit log is valid.
     Done,
-    /// It could not be done.
+    /// The command failed.
     Failed,
     /// The command line or the configuration is wrong.
     Usage,
-    /// Denied, lint errors, tampered.
+    /// A negative result, such as a denied call, policy errors or tampering.
     Negative,
-    /// Incomplete, unreadable.
+    /// No result, because the input is incomplete or unreadable.
     Inconclusive,
-    /// Not permitted.
+    /// Authentication failed, or the role lacks the permission.
     NotPermitted,
-    /// Not found, or in conflict.
+    /// The object does not exist, or the change conflicts with its state.
     NotFound,
-    /// No quorum, draining: try again.
+    /// A temporary condition, such as no quorum or a draining node; try again.
     Temporary,
 }
 
 /// Why a command failed.
 #[derive(Debug, Error)]
 pub enum Failure {
-    /// An argument that the command line's grammar cannot judge.
+    /// An invalid argument that clap's parser cannot detect.
     #[error("`{name}` cannot be `{found}`; expected {wanted}")]
     Argument {
-        /// Which.
         name: &'static str,
-        /// As it was given.
         found: String,
-        /// What it may be.
+        /// A description of the valid values.
         wanted: &'static str,
     },
-    /// Asking the node.
+    /// A request to the node failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Whoever read stdout has gone away. Nothing is reported.
+    /// The reader of stdout closed the pipe. Nothing is reported.
     #[error("stdout was closed")]
     Closed,
-    /// The node's directory.
+    /// The data directory is invalid or unreadable.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// A file that was named.
+    /// A file named by the user cannot be read.
     #[error("cannot read `{path}`{}", advice(source))]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// A policy that was laid out anew would mean something else: a bug of ours.
+    /// Formatting would change a policy's meaning, which is a bug in the formatter.
     #[error(
         "formatting would change the meaning of `{path}`, so it was not changed; please report \
          this bug"
     )]
     Layout {
-        /// Which.
         path: PathBuf,
     },
-    /// The node itself could not start, or stopped on an error.
+    /// An error with its own code and exit status, such as a node that could not start.
     #[error("{source}")]
     Node {
-        /// The stable code.
+        /// The stable error code.
         code: &'static str,
-        /// What the program exits with.
         exit: Exit,
         /// What happened and what to do.
         source: Box<dyn Error + Send + Sync>,
     },
-    /// A proof does not hold, or there is none.
+    /// A proof is invalid or cannot be produced.
     #[error("{source}")]
     Proof {
-        /// What the program exits with.
         exit: Exit,
         /// What happened and what to do.
         source: Box<dyn Error + Send + Sync>,
     },
-    /// Stdout.
     #[error("cannot write to stdout")]
     Stdout(#[source] io::Error),
     /// A file for `client import` whose name matches no client.
@@ -104,15 +96,11 @@ pub enum Failure {
          prefix that names the client, such as `cursor-backup.json`"
     )]
     UnknownClient {
-        /// As it was given.
         file: String,
     },
-    /// A file that was to be written.
     #[error("cannot write `{path}`; it was not changed")]
     Write {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
 }
@@ -140,7 +128,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Nothing if the file could be opened, because the cause then says what is wrong with it.
+/// A hint for a read error. Empty if the file could be opened, because the cause then explains it.
 fn advice(cause: &io::Error) -> &'static str {
     if matches!(
         cause.kind(),
@@ -153,7 +141,7 @@ fn advice(cause: &io::Error) -> &'static str {
 }
 
 impl Failure {
-    /// Tells the person at the terminal, and says what to exit with.
+    /// Prints the error to stderr, and returns the exit code.
     pub fn report(&self) -> ExitCode {
         if matches!(self, Self::Closed) {
             return Exit::Done.into();
@@ -185,7 +173,7 @@ impl Failure {
         }
     }
 
-    /// The stable code.
+    /// The stable error code.
     pub fn code(&self) -> &str {
         match self {
             Self::Argument { .. } | Self::UnknownClient { .. } => "TB-USAGE",
@@ -200,7 +188,7 @@ impl Failure {
         }
     }
 
-    /// What the program exits with.
+    /// The process exit status for this error.
     pub fn exit(&self) -> Exit {
         match self {
             Self::Argument { .. } | Self::UnknownClient { .. } => Exit::Usage,
@@ -239,7 +227,7 @@ fn of_client(error: &ClientError) -> Exit {
 
 fn of_status(status: StatusCode) -> Exit {
     match status {
-        // What a policy says of itself is a verdict; every other bad request is a usage error.
+        // An invalid policy is a negative result; other bad requests are usage errors.
         StatusCode::UNPROCESSABLE_ENTITY => Exit::Negative,
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Exit::NotPermitted,
         StatusCode::NOT_FOUND | StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED => {

@@ -5,10 +5,10 @@ use tollbook_control::admin::api::{Finding, Severity};
 pub(super) use crate::text::shown;
 use crate::text::visible;
 
-/// Characters of a line that are shown; a minified policy is one line of many thousand.
+/// The most characters shown of a line; a minified policy is one very long line.
 const SHOWN_CHARS: usize = 88;
 
-/// One finding for people: what, where, the line underlined, what to do.
+/// Renders one finding as text: message, location, underlined source line and help.
 pub(super) fn render(file: &str, text: &str, finding: &Finding) -> String {
     let Finding {
         code,
@@ -54,14 +54,14 @@ pub(super) fn render(file: &str, text: &str, finding: &Finding) -> String {
         .fold(String::new(), |all, line| all + line.trim_end() + "\n")
 }
 
-/// Part of a line, and what of it is underlined.
+/// Part of a source line, with the offset and length of its underline.
 struct Excerpt {
     line: String,
     before: usize,
     marks: usize,
 }
 
-/// The line of a place. What ends on another line is underlined to the end of its first.
+/// The source line at a position. A span of several lines is underlined to the end of its first.
 fn excerpt(text: &str, (line, column): (u32, u32), end: (u32, u32)) -> Option<Excerpt> {
     let index = |number: u32| usize::try_from(number).ok()?.checked_sub(1);
     let shown = text.split('\n').nth(index(line)?)?;
@@ -74,7 +74,7 @@ fn excerpt(text: &str, (line, column): (u32, u32), end: (u32, u32)) -> Option<Ex
     start -= SHOWN_CHARS.saturating_sub(after).min(start);
     let line_chars = shown.chars().skip(start).take(SHOWN_CHARS);
     let chars: Vec<char> = line_chars.map(visible).collect();
-    // Past the end is where something is missing.
+    // A position just past the end is valid: it marks missing text.
     let rest = chars.len().checked_sub(at - start)?;
     let marks = match index(end.1).filter(|_| end.0 == line) {
         Some(end) => end.saturating_sub(at),
@@ -142,7 +142,7 @@ mod tests {
             let shown = render("p.json", "{}", &finding(line, column));
             assert!(!shown.contains('^'), "{shown}");
         }
-        // The end of the text is a place.
+        // The end of the text is a valid position.
         assert!(render("p.json", "{", &finding(1, 2)).contains('^'));
         assert!(render("p.json", "", &finding(1, 1)).contains('^'));
     }

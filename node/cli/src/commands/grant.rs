@@ -289,7 +289,7 @@ fn set(
         found: server.unwrap_or_default(),
         wanted: "the name of one of the grant's servers; see `tollbook grant show`",
     })?;
-    // The request's title names the grant as it was typed.
+    // Use the name as typed, because it appears in the title of an approval request.
     let name = if part.grant_id == whole.id {
         &grant.name
     } else {
@@ -299,7 +299,8 @@ fn set(
     Ok(client.get(&path)?)
 }
 
-/// What people type as the node reads it. What is no time the node refuses, and says what is one.
+/// Converts a typed expiry to the admin API's format. Invalid input is passed on, so that the node
+/// rejects it and explains the format.
 fn until(typed: String) -> String {
     match When::read(&typed) {
         Ok(when) if span(&typed).is_none() => time(when.end),
@@ -307,7 +308,7 @@ fn until(typed: String) -> String {
     }
 }
 
-/// A duration as the node reads it.
+/// Converts a typed duration to the admin API's format.
 fn length(typed: String) -> String {
     let duration = span(&typed).map(Duration::from_micros);
     duration.map_or(typed, write_duration)
@@ -340,7 +341,7 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
     };
     let made: GrantMade = client.send(Method::POST, &["grants"], &new)?;
     match output {
-        // Alone, so that it can go straight into a file or a variable.
+        // Print only the secret, so that it can be redirected to a file or a variable.
         Output::Table => out::line(made.link.as_ref().unwrap_or(&made.token))?,
         Output::Json | Output::Jsonl => out::json(&made)?,
     }
@@ -378,7 +379,7 @@ fn rotate(rotate: GrantRotateArgs, output: Output) -> Result<(), Failure> {
     let path = ["grants", &rotate.name, "rotate"];
     let rotated: GrantRotated = client.send(Method::POST, &path, &turn)?;
     match output {
-        // Alone, so that it can go straight into a file or a variable.
+        // Print only the token, so that it can be redirected to a file or a variable.
         Output::Table => out::line(&rotated.token)?,
         Output::Json | Output::Jsonl => out::json(&rotated)?,
     }
@@ -454,7 +455,7 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// What the node that was asked knows of a server's tools.
+/// The status of a server's cached tool list on the queried node.
 fn list_status(server: &GrantServer) -> String {
     let age = server
         .list_age_seconds

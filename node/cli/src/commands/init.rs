@@ -39,7 +39,7 @@ pub(super) struct Init {
     origin: String,
 }
 
-/// What was made.
+/// The output of `tollbook init`.
 #[derive(Serialize)]
 struct InitializedNode {
     dir: String,
@@ -79,8 +79,8 @@ pub(super) fn run(init: Init, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Where a node listens. One whose data port is any free one is a trial, so its peers' is too; but
-/// that one is chosen once, since the others remember it.
+/// Builds the listen addresses. A data port of 0 indicates a trial node, so its peer port defaults
+/// to a free one too. That port is chosen here, once, because other nodes store it.
 pub(super) fn listen(
     data: Address,
     admin: Address,
@@ -115,7 +115,7 @@ pub(super) fn listen(
     })
 }
 
-/// The log's name: whose it is, and a part that no other log has.
+/// Builds the log ID: the given name, and a unique suffix.
 pub(super) fn log_origin(name: &str) -> Result<String, Failure> {
     let origin = format!("{name}/tollbook/{}", Uuid::new_v4());
     if name.is_empty() || !is_log_origin(&origin) {

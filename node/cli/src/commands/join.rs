@@ -51,7 +51,7 @@ pub(super) struct JoinCluster {
     advertise_peer: Option<Address>,
 }
 
-/// What was made.
+/// The output of `tollbook join`.
 #[derive(Serialize)]
 struct NewMember {
     dir: String,

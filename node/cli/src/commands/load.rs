@@ -25,11 +25,11 @@ use crate::load::{Asked, ConnectionReuse, LoadCall, LoadTestError, News, Pace, p
 mod shown;
 mod typed;
 
-/// The longest run, and the shortest.
+/// The shortest and longest duration of a run.
 const LENGTH: (Duration, Duration) = (Duration::from_millis(100), Duration::from_hours(31 * 24));
-/// For an answer.
+/// The shortest and longest response timeout.
 const TIMEOUT: (Duration, Duration) = (Duration::from_millis(1), Duration::from_hours(1));
-/// Steps that a rate may climb in.
+/// The default and maximum number of steps for `--steps`.
 const STEPS: (u32, u32) = (8, 100);
 
 #[derive(Debug, Subcommand)]
@@ -132,7 +132,7 @@ pub(super) struct Compare {
     report: Option<PathBuf>,
 }
 
-/// A file that is written once there is something to write.
+/// A report file. It is staged as a temporary file, and renamed once its content is written.
 struct OutputFile {
     path: PathBuf,
     file: NamedTempFile,
@@ -148,14 +148,14 @@ pub(super) fn run(load: Load, output: Output) -> Result<Exit, Failure> {
 
 fn measure(run: &LoadRunArgs, output: Output) -> Result<Exit, Failure> {
     let asked = run.asked()?;
-    // Whether they can be written is known before the run, and not after hours of it.
+    // Check that the reports can be written before the run, which may take hours.
     let reports = run.report.iter().map(|path| OutputFile::new(path));
     let reports = reports.collect::<Result<Vec<OutputFile>, Failure>>()?;
     let mut told = Told::default();
     let runtime = runtime()?;
     let measured = runtime.block_on(crate::load::run(&asked, &mut |news: &News| told.tell(news)));
     told.end();
-    // Threads that were told to stop twice are left alone.
+    // Do not wait for threads that are still running after a second stop signal.
     runtime.shutdown_background();
     let report = measured.map_err(of_load)?;
     let comparison = match report.endpoints.as_slice() {
@@ -351,7 +351,7 @@ impl OutputFile {
 
     fn keep(mut self, text: &str) -> Result<(), Failure> {
         let written = self.file.write_all(text.as_bytes());
-        // A crash before this leaves the old file, and one of ours that nobody needs.
+        // A crash before the rename leaves the old file, and a stray temporary file.
         let kept = written.and_then(|()| Ok(self.file.persist(&self.path).map(drop)?));
         kept.map_err(|source| Failure::Write {
             path: self.path,

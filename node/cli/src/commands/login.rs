@@ -149,7 +149,7 @@ pub(super) fn logout(mut asked: LogoutArgs) -> Result<Exit, Failure> {
     asked.node.token_file = Some(path.clone());
     let ended = asked.node.client()?.delete::<SignInWays>(&["login"]);
     match ended.map_err(Failure::from) {
-        // Otherwise the token is valid no longer, or the file is needed to try again.
+        // Retain the file for a retry, unless the node says that the token is already invalid.
         Err(failure) if failure.exit() != Exit::NotPermitted => return Err(failure),
         Ok(_) | Err(_) => {}
     }

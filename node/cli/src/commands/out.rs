@@ -17,12 +17,12 @@ pub(super) fn line(text: &str) -> Result<(), Failure> {
     bytes(format!("{}\n", escape_line(text)).as_bytes())
 }
 
-/// Prints text that has its own line ends. Use [`line`] for what holds names from outside.
+/// Prints text that has its own line ends. Use [`line`] for text that contains untrusted names.
 pub(super) fn text(text: &str) -> Result<(), Failure> {
     bytes(escape_text(text).as_bytes())
 }
 
-/// Prints a file byte for byte: only for what is signed, or what the user's own file holds.
+/// Prints bytes without escaping. Use only for signed data, or the contents of the user's own file.
 pub(super) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     let printed = stdout.write_all(bytes).and_then(|()| stdout.flush());
@@ -78,7 +78,8 @@ pub(super) fn object<T: Serialize>(
     }
 }
 
-/// What a command exits with that has found something: a reader who goes away changes no verdict.
+/// Returns `exit` even if stdout was closed, so that a closed pipe does not hide a command's
+/// result.
 pub(super) fn verdict(exit: Exit, printed: Result<(), Failure>) -> Result<Exit, Failure> {
     match printed {
         Ok(()) | Err(Failure::Closed) => Ok(exit),
@@ -86,17 +87,18 @@ pub(super) fn verdict(exit: Exit, printed: Result<(), Failure>) -> Result<Exit, 
     }
 }
 
-/// Says something to the person at the terminal. That nobody can hear it changes nothing.
+/// Prints a message to stderr, and ignores write errors.
 pub fn note(text: &str) {
     drop(writeln!(io::stderr().lock(), "{}", escape_text(text)));
 }
 
-/// Says what works but wants a look.
+/// Prints a warning to stderr.
 pub fn warn(text: &str) {
     message(&format!("warning: {text}"));
 }
 
-/// A warning or an error. Further lines are indented, so none can pass for another message.
+/// Prints a warning or an error. Further lines are indented, so that none can be mistaken for
+/// another message.
 pub(super) fn message(text: &str) {
     note(&text.trim_end().replace('\n', "\n  "));
 }
@@ -105,7 +107,7 @@ fn table(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Result<(), 
     text(&table_text(heads, rows))
 }
 
-/// Prints a table on stderr, where stdout has a file that the table explains.
+/// Prints a table to stderr, for commands whose stdout is a file that the table explains.
 pub(super) fn summary(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) {
     note(table_text(heads, rows).trim_end());
 }
@@ -141,7 +143,7 @@ fn table_text(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String
         .fold(String::new(), |all, line| all + line.trim_end() + "\n")
 }
 
-/// A value that may be missing, in a table.
+/// The value, or `-` if it is missing.
 pub(super) fn or_dash(value: Option<&str>) -> String {
     value.unwrap_or("-").to_owned()
 }

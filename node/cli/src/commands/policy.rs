@@ -31,7 +31,7 @@ mod test;
 mod trace;
 pub(super) mod two_person;
 
-/// Bytes of a file that is read as calls, one of them at a time.
+/// The most bytes read of an input file, or of one call in a file of calls.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Subcommand)]
@@ -219,7 +219,7 @@ enum ApplyAs {
     Shadow,
 }
 
-/// What is printed of a policy that was applied.
+/// The JSON output for an applied policy.
 #[derive(Serialize)]
 struct AppliedPolicy {
     name: String,
@@ -227,7 +227,7 @@ struct AppliedPolicy {
     digest: String,
 }
 
-/// `asked` is the form of the command line, `form` what it is where it says nothing.
+/// `asked` is the `--output` flag, if given; `form` is the same with its default applied.
 pub(super) fn run(
     policy: PolicyCommand,
     form: OutputForm,
@@ -294,7 +294,7 @@ fn list(node: NodeArgs, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// The one in force is the last.
+/// Prints a policy's revisions, with the active one last.
 fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
     let api::Policy {
         name: _,
@@ -332,7 +332,7 @@ fn apply(apply: Apply, kind: ApplyAs, output: Output) -> Result<Exit, Failure> {
     let client = apply.node.client()?;
     let file = apply.file.display().to_string();
     let shown = |finding: &Finding| note(findings::render(&file, &text, finding).trim_end());
-    // The node would say no more than that it does not read so far.
+    // Check an oversized policy locally, because the node would only reject the body's size.
     if text.len() > POLICY_BYTES
         && let Err(found) = tollbook_policy::check(&text)
     {
@@ -443,7 +443,8 @@ fn api_all(findings: &[tollbook_policy::Finding]) -> Vec<Finding> {
     findings.iter().map(Finding::from).collect()
 }
 
-/// Reads a policy; of one that is too large only so much that reading it says so.
+/// Reads a policy file. An oversized file is read only far enough for the parser to report its
+/// size.
 fn read_text(path: &Path) -> Result<String, Failure> {
     let bytes = read_bytes(path)?;
     String::from_utf8(bytes).map_err(|error| {
@@ -459,17 +460,18 @@ fn read_text(path: &Path) -> Result<String, Failure> {
     })
 }
 
-/// What [`read_text`] makes a text of. A character is cut in no place but behind the limit.
+/// Reads the bytes for [`read_text`]. Truncation happens only beyond the size limit, and at a
+/// character boundary.
 fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
     let failed = |source| Failure::File {
         path: path.to_owned(),
         source,
     };
     let mut bytes = Vec::new();
-    // The longest character, and one byte over.
+    // Room for a four-byte character and one more byte.
     let most = POLICY_BYTES + 5;
     let file = File::open(path).map_err(failed)?;
-    // In UTF-16 a text has up to twice as many.
+    // UTF-16 takes up to twice as many bytes.
     file.take(2 * most as u64)
         .read_to_end(&mut bytes)
         .map_err(failed)?;

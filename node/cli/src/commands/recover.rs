@@ -55,7 +55,7 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
     let survivor = Survivor::of(&engine, config.node.id).map_err(of_start)?;
     let origin = &config.cluster.origin;
     note(&format!("log ID    {origin}"));
-    // A young node has not written its state down yet: all that it knows is in the log.
+    // A new node may not have saved its state yet; all its data is then in the Raft log.
     note(&match survivor.records {
         0 => "resumes   from its Raft log".to_owned(),
         records => format!(
@@ -78,7 +78,7 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
         });
     }
     survivor.go_on(&engine).map_err(of_start)?;
-    // A crash from here on leaves a node that is alone and has no record of why: do it again.
+    // A crash from here on leaves a lone node without a record of why; run `recover` again.
     let record = Command::Recover {
         actor: "recover".to_owned(),
         reason: reason.clone(),

@@ -196,7 +196,7 @@ fn own_token(output: Output) -> Result<(), Failure> {
 
 fn issued(holder: &RoleHolder, output: Output) -> Result<(), Failure> {
     match output {
-        // Alone, so that it can go straight into a file.
+        // Print only the token, so that it can be redirected to a file.
         Output::Table => holder.token.as_deref().map_or(Ok(()), out::line)?,
         Output::Json | Output::Jsonl => out::json(holder)?,
     }

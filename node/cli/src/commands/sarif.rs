@@ -11,8 +11,9 @@ use tollbook_control::admin::api::{Finding, Severity};
 const SCHEMA: &str =
     "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os/schemas/sarif-schema-2.1.0.json";
 
-/// One log with one run. Its columns count characters, which the log says: SARIF's own are UTF-16.
-/// `codes` has each code with its meaning, and `files` each path with its findings.
+/// Builds a SARIF log with one run. It declares that columns count characters, because SARIF's
+/// default is UTF-16 code units. `codes` has each code with its meaning, and `files` each path with
+/// its findings.
 pub(super) fn log<'a>(
     codes: &[(&str, &str)],
     files: impl Iterator<Item = (&'a str, &'a [Finding])>,
@@ -81,7 +82,7 @@ fn result(finding: &Finding, uri: &str, indexes: &BTreeMap<&str, usize>) -> Valu
     result
 }
 
-/// The path as an address relative to where the command runs; of one that lies elsewhere, whole.
+/// The path as a URI: relative if it is inside the working directory, and otherwise as given.
 fn uri(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     let path = path.strip_prefix(&here).unwrap_or(path);

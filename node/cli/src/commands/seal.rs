@@ -61,7 +61,7 @@ pub(super) fn run(seal: SealCommand, output: Output) -> Result<Exit, Failure> {
                 Output::Table => out::line(&recovery.key)?,
                 Output::Json | Output::Jsonl => out::json(&recovery)?,
             }
-            // It was printed: from here on it is shown to nobody.
+            // Confirm that the key was printed, so that the node never shows it again.
             match client.delete::<SealStatus>(&path) {
                 Err(ClientError::Pending(change)) => note(&format!(
                     "once the key is stored safely, have an approver run `tollbook approval \

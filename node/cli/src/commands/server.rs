@@ -138,12 +138,12 @@ pub(super) struct ServerNameArgs {
     node: NodeArgs,
 }
 
-/// What is printed of a new server.
+/// The output of `server add`.
 #[derive(Serialize)]
 struct Added {
     id: String,
     name: String,
-    /// None: it is a program.
+    /// `None` for a stdio server.
     url: Option<String>,
     endpoint: String,
 }
@@ -295,7 +295,7 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
     out::object(output, server, &rows)
 }
 
-/// Where it is, for people: an URL, or the program's command line.
+/// The server's location for display: its URL, or a stdio server's command line.
 fn place(server: &api::Server) -> String {
     let program = server.program.as_ref();
     let command = program.map(|program| format!("stdio: {}", program.command.join(" ")));
@@ -315,7 +315,7 @@ fn removed(server: &api::Server, output: Output) -> Result<(), Failure> {
     }
 }
 
-/// Splits `Name: reference`. Whether both are good the node says, which is to use them.
+/// Splits `Name: reference`. The node validates both parts, since it is the one that uses them.
 fn header(text: &str) -> Result<HeaderReference, &'static str> {
     let (name, from) = text.split_once(':').ok_or(
         "expected `Name: stored:NAME`, `Name: file:PATH` or `Name: env:VAR`; never put the secret \

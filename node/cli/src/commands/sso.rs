@@ -67,12 +67,12 @@ pub(super) enum SignIns {
     },
 }
 
-/// What a person would get at one server.
+/// The access that a user would get to one server.
 #[derive(Serialize)]
 struct Entitlement<'a> {
     server: &'a str,
     policy: Option<&'a str>,
-    /// Pointer to the rule that decides.
+    /// The JSON Pointer of the deciding rule.
     rule: Option<String>,
 }
 

@@ -11,19 +11,19 @@ use tollbook_upstream::{Outgoing, ReplyBody};
 
 use super::{Bridge, REPLY_WITHIN, RelayFault, RelaySession};
 
-/// For a request to be sent.
+/// The timeout for sending a request.
 const SEND_WITHIN: Duration = Duration::from_secs(30);
 
 impl Bridge {
-    /// Sends a request with the token. A gate that refuses the token has not taken the request, so
-    /// it is sent once more where there is a next one.
+    /// Sends a request with the token. A gateway that rejects the token has not processed the
+    /// request, so it is retried once if SSO can provide a new token.
     pub(super) async fn send(
         &self,
         method: Method,
         headers: HeaderMap,
         body: Bytes,
     ) -> Result<(Parts, ReplyBody), RelayFault> {
-        // Nobody is sent to a browser only to end a session.
+        // Do not open a browser only to end a session.
         let mut sign_in = self.sign_in.as_ref().filter(|_| method != Method::DELETE);
         let mut outgoing = Outgoing {
             method,

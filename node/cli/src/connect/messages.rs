@@ -12,11 +12,11 @@ use serde_json::value::RawValue;
 use tollbook_mcp::Id;
 use tollbook_mcp::inspect::RpcResponse;
 
-/// Where a modern message names its revision.
+/// The JSON Pointer of the protocol version in a message of the stateless revisions.
 pub(super) const VERSION_AT: &str = "/params/_meta/io.modelcontextprotocol~1protocolVersion";
 
-/// The answer to this request as its client must read it. A server that refuses a request may not
-/// have read its id, and names none or one of its own.
+/// Returns the response with this request's ID. A server that rejects a request may not have read
+/// its ID, and then responds with none or with one of its own.
 pub(super) fn addressed(id: &Id, answer: &RpcResponse, message: &Bytes) -> Bytes {
     #[derive(Deserialize)]
     struct Parts<'m> {

@@ -11,18 +11,18 @@ use tollbook_mcp::headers::mirrored;
 
 /// Tools that are remembered; a server with more gets no such headers for the others.
 const TOOLS_MAX: usize = 4096;
-/// How deep an argument may stand.
+/// The maximum nesting depth of an annotated argument.
 const DEPTH_MAX: usize = 16;
 
 /// A header, and the path of its argument.
 type Param = (HeaderName, Vec<String>);
 
-/// What of each tool's arguments goes into headers, by the server's last lists.
+/// The arguments of each tool that are copied into headers, from the server's latest tool lists.
 #[derive(Debug, Default)]
 pub(crate) struct HeaderParams(Mutex<HashMap<String, Vec<Param>>>);
 
 impl HeaderParams {
-    /// Reads an answer to `tools/list`.
+    /// Records the annotations in a `tools/list` response.
     pub(crate) fn note(&self, answer: &Value) {
         let tools = answer.pointer("/result/tools").and_then(Value::as_array);
         let mut known = self.0.lock();
@@ -53,7 +53,7 @@ impl HeaderParams {
             let text = match value {
                 Value::Bool(_) | Value::Number(_) => value.to_string(),
                 Value::String(text) => text.clone(),
-                // Absent, or nothing that a header can hold.
+                // Null, arrays and objects have no header form.
                 Value::Null | Value::Array(_) | Value::Object(_) => return None,
             };
             let value = HeaderValue::try_from(&*mirrored(&text)).ok()?;
@@ -63,7 +63,7 @@ impl HeaderParams {
     }
 }
 
-/// Finds annotated properties, through `properties` alone, as the specification has it.
+/// Finds annotated properties. As the specification requires, only `properties` is followed.
 fn find(schema: &Value, path: &mut Vec<String>, found: &mut Vec<Param>) {
     let properties = schema.get("properties").and_then(Value::as_object);
     for (key, property) in properties.into_iter().flatten() {

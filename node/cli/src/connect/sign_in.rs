@@ -26,7 +26,7 @@ use tollbook_upstream::{ConnectRules, Target, trust};
 
 use crate::browser::{self, BrowserError, Callback};
 
-/// Why there is no token.
+/// Why no token could be obtained.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SignInError {
     #[error(transparent)]
@@ -39,7 +39,7 @@ pub(crate) enum SignInError {
     Write(#[from] DirError),
 }
 
-/// What the file holds.
+/// The contents of the token file.
 #[derive(Serialize, Deserialize)]
 struct SavedSignIn {
     client: ClientSettings,
@@ -49,7 +49,7 @@ struct SavedSignIn {
     key: Option<String>,
 }
 
-/// What a request is authorized with.
+/// The credentials that authorize a request.
 #[derive(Clone, Debug)]
 pub(crate) struct GatewayAccess {
     pub(crate) authorization: HeaderValue,
@@ -88,13 +88,13 @@ impl GatewayAccess {
     }
 }
 
-/// A person's access to one address.
+/// Obtains a user's tokens for one URL.
 #[derive(Debug)]
 pub(crate) struct SignInClient {
     target: Target,
     fetcher: Fetcher,
     file: PathBuf,
-    /// Says something to the person.
+    /// Prints a message to the user.
     tell: fn(&str),
 }
 
@@ -116,8 +116,8 @@ impl SignInClient {
         })
     }
 
-    /// An `Authorization` other than the one that was refused: from the file, by a refresh, or by
-    /// the browser.
+    /// Returns an `Authorization` other than the rejected one: from the file, by a refresh, or
+    /// through the browser.
     pub(crate) async fn bearer(
         &self,
         refused: Option<&HeaderValue>,
@@ -152,7 +152,7 @@ impl SignInClient {
 
     async fn by_browser(&self) -> Result<GatewayAccess, SignInError> {
         let callback = Callback::listen(0).await?;
-        // A gate is its own issuer, in whatever network the person has chosen it.
+        // The gateway is its own issuer. The user chose its address, so any network is allowed.
         let address = self.target.to_string();
         let issuer = address
             .rsplit_once("/mcp/")

@@ -8,7 +8,7 @@ use crate::client;
 use crate::dev_gateway::Granted;
 
 const VERSION: &str = "2026-07-28";
-/// Of the protocol's own members of `_meta`.
+/// The prefix of the protocol's own fields in `_meta`.
 const PREFIX: &str = "io.modelcontextprotocol/";
 
 /// A client with one grant.
@@ -19,13 +19,13 @@ pub struct Agent {
     next_id: u64,
 }
 
-/// Why a call had no answer.
+/// Why a call got no response.
 #[derive(Debug, thiserror::Error)]
 #[error("the demo's agent got no response")]
 pub struct AgentError(#[source] Box<dyn std::error::Error + Send + Sync>);
 
 impl Agent {
-    /// One that calls the grant's endpoint.
+    /// Creates an agent that calls the grant's endpoint.
     pub fn new(grant: &Granted) -> Result<Self, AgentError> {
         let mut token =
             HeaderValue::try_from(format!("Bearer {}", grant.token.expose())).map_err(failed)?;
@@ -37,7 +37,7 @@ impl Agent {
         })
     }
 
-    /// Calls a tool; the text that the agent's model would see.
+    /// Calls a tool, and returns the text that the agent's model would see.
     pub async fn call(&mut self, tool: &str, arguments: &str) -> Result<String, AgentError> {
         let id = self.next_id;
         self.next_id += 1;

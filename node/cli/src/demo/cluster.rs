@@ -21,12 +21,12 @@ use super::agent::Agent;
 use crate::dev_gateway::Granted;
 use crate::sample::Sample;
 
-/// For anything that a healthy cluster does in a fraction of it.
+/// The timeout for any one step. A healthy cluster needs a fraction of it.
 const STEP_DONE_WITHIN: Duration = Duration::from_secs(30);
 const POLICY: &str = include_str!("../../../../deploy/policies/github-issues-unsafe.json");
 const CALL: (&str, &str) = ("list_issues", r#"{"owner":"policylayer","repo":"docs"}"#);
 
-/// One process.
+/// A running node process.
 struct Process {
     name: String,
     dir: PathBuf,
@@ -35,7 +35,7 @@ struct Process {
     child: Child,
 }
 
-/// What the commands are run with.
+/// Runs `tollbook` commands in the demo's temporary directory.
 struct DemoProgram {
     program: PathBuf,
     home: TempDir,
@@ -44,7 +44,7 @@ struct DemoProgram {
 
 type Printer<'a> = &'a mut (dyn FnMut(&str) + Send);
 
-/// Runs it; `show` gets its lines.
+/// Runs the demo; `show` gets its lines.
 pub(super) async fn run(show: Printer<'_>) -> Result<(), DemoError> {
     let tool = DemoProgram {
         program: std::env::current_exe()?,
@@ -86,7 +86,7 @@ pub(super) async fn run(show: Printer<'_>) -> Result<(), DemoError> {
     tool.same_book(nodes, show).await
 }
 
-/// A call, and what the agent sees.
+/// Makes a call through one node, and shows what the agent sees.
 async fn call(node: &Process, granted: &Value, show: Printer<'_>) -> Result<(), DemoError> {
     let text = |key: &str| granted.get(key).and_then(Value::as_str).unwrap_or_default();
     let path = text("endpoint")
@@ -118,7 +118,7 @@ fn first(nodes: &[Process]) -> Result<&Process, DemoError> {
 }
 
 impl DemoProgram {
-    /// One that begins the cluster, two that join it and are given votes.
+    /// Initializes one node, then joins two more and promotes them to voters.
     async fn three(&self, show: Printer<'_>) -> Result<Vec<Process>, DemoError> {
         let dir = self.dir("node-1");
         let init = ["init", "--listen", ANY, "--admin", ANY, "--origin", "demo"];
@@ -186,8 +186,8 @@ impl DemoProgram {
             .ok_or(DemoError::Verdict("no leader"))
     }
 
-    /// The newest signed checkpoint of each node, which must be the same; then all are stopped in
-    /// order and their books verified.
+    /// Checks that all nodes have the same newest signed checkpoint, then stops them gracefully and
+    /// verifies their audit logs.
     async fn same_book(&self, nodes: Vec<Process>, show: Printer<'_>) -> Result<(), DemoError> {
         let end = Instant::now() + STEP_DONE_WITHIN;
         let note = loop {
@@ -258,7 +258,7 @@ impl DemoProgram {
         });
         let late = |_| std::io::Error::other(format!("{name} was not ready in time"));
         let ready = ready.await.map_err(late)??;
-        // What it says from here on is read and dropped, so that it never waits for a reader.
+        // Drain the rest of its stderr, so that the node never blocks on a full pipe.
         self.tasks
             .spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
         let place = |key: &str| {

@@ -1,6 +1,6 @@
 //! The demo's scenarios: calls under the example policies in `deploy/policies`.
 
-/// One story: a policy and the calls of one grant under it.
+/// One scenario: a policy and the calls of one grant under it.
 pub(super) struct DemoStory {
     pub(super) title: &'static str,
     pub(super) policy: &'static str,
@@ -9,7 +9,7 @@ pub(super) struct DemoStory {
     pub(super) calls: &'static [(&'static str, &'static str)],
 }
 
-/// In this order.
+/// The scenarios, in the order in which they run.
 pub(super) const ACTS: &[DemoStory] = &[
     DemoStory {
         title: "A refund of 500000 where the limit is 100",

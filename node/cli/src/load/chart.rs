@@ -2,20 +2,20 @@
 
 use crate::text::escaped;
 
-/// The whole picture, and what is kept free around the curves.
+/// The chart's width, the plot's height, and the side margins.
 const WIDTH: f64 = 760.0;
 const HEIGHT: f64 = 220.0;
 const LEFT: f64 = 64.0;
 const RIGHT: f64 = 16.0;
-/// For the title, the key, and each row of the events' names.
+/// The height of the title and legend, and of each row of event labels.
 const HEAD: f64 = 58.0;
 const ROW: f64 = 15.0;
-/// Rows of names; neighbours stand on different ones.
+/// The number of rows of event labels. Neighbouring labels use different rows.
 const ROWS: usize = 3;
-/// Lines across that are still told apart.
+/// The most horizontal grid lines that stay readable.
 const LINES_MAX: usize = 8;
 
-/// Colours come from here, so that a picture in a page is as dark as the page.
+/// Colours are set in CSS, so that an embedded chart follows the page's light or dark theme.
 const STYLE: &str = "\
 <style>
 .chart{--p:#fff;--i:#1b1f23;--s:#59636e;--l:#d8dee4;
@@ -29,51 +29,48 @@ const STYLE: &str = "\
 </style>
 ";
 
-/// What runs from left to right.
+/// The quantity on the horizontal axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Across {
-    /// Calls a second.
+    /// Calls per second.
     Rate,
     /// Seconds.
     Time,
 }
 
-/// A colour that is the same in all pictures.
+/// A curve's colour, which is the same in all charts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Colour {
-    /// For what counts most.
+    /// For the main curve.
     Blue,
-    /// For what it is compared with.
+    /// For the curve that it is compared with.
     Green,
-    /// For what stands behind the others.
+    /// For background curves.
     Grey,
-    /// For what should stay low.
+    /// For values that should stay low.
     Orange,
 }
 
-/// One curve.
+/// One latency curve.
 #[derive(Clone, Debug)]
 pub struct Curve {
-    /// In the key.
+    /// The label in the legend.
     pub name: String,
-    /// Its colour.
     pub colour: Colour,
-    /// Whether it is dashed.
     pub is_dashed: bool,
-    /// Where, and how many milliseconds; none leaves a gap.
+    /// Each point's horizontal position and latency in milliseconds. `None` leaves a gap.
     pub points: Vec<(f64, Option<f64>)>,
 }
 
-/// Something that happened, to be marked.
+/// An event to mark in a chart.
 #[derive(Clone, Debug)]
 pub struct ChartMarker {
-    /// Where.
+    /// The position on the horizontal axis.
     pub at: f64,
-    /// What it was.
     pub name: String,
 }
 
-/// Where the curves stand, and what their edges mean.
+/// The plot's position, and the ranges of its axes.
 struct PlotArea {
     across: Across,
     from: f64,
@@ -83,7 +80,7 @@ struct PlotArea {
     top: f64,
 }
 
-/// The picture. Times stand on a logarithmic scale that holds all of them.
+/// Renders the chart. Latencies use a logarithmic scale that covers all of them.
 pub fn svg(title: &str, across: Across, curves: &[Curve], events: &[ChartMarker]) -> String {
     let frame = PlotArea::of(across, curves, events);
     let (height, title) = (frame.top + HEIGHT + 28.0, escaped(title));
@@ -142,7 +139,7 @@ impl PlotArea {
         self.top + HEIGHT - part * HEIGHT
     }
 
-    /// The lines behind the curves, and what stands at them.
+    /// Draws the grid lines and the axis labels.
     fn draw(&self, out: &mut String) {
         for ms in lines(self.low, self.high) {
             let (y, end, right) = (self.y(ms), LEFT - 6.0, WIDTH - RIGHT);
@@ -157,7 +154,7 @@ impl PlotArea {
         let first = (self.from / step).ceil();
         let ticks = (0..20).map(|tick| (first + f64::from(tick)) * step);
         for at in ticks.take_while(|at| *at <= self.to) {
-            // The last must not stick out.
+            // Keep the last label inside the chart.
             let is_last = self.x(at) > WIDTH - 40.0;
             let anchor = if is_last { "end" } else { "middle" };
             *out += &format!(
@@ -175,7 +172,7 @@ impl PlotArea {
             if let Some(ms) = ms {
                 let to = if is_on { 'L' } else { 'M' };
                 path += &format!("{to}{:.1} {:.1}", self.x(*at), self.y(*ms));
-                // A point without neighbours is seen, too.
+                // A tiny segment makes an isolated point visible.
                 path += if is_on { "" } else { "h.1" };
             }
             is_on = ms.is_some();
@@ -184,7 +181,7 @@ impl PlotArea {
     }
 }
 
-/// Names of the curves, each behind a piece of it.
+/// Draws the legend: a sample of each curve, and its name.
 fn key(curves: &[Curve], out: &mut String) {
     let mut left = 12.0;
     for curve in curves {
@@ -209,7 +206,7 @@ fn look(curve: &Curve) -> String {
     format!("class=\"c{dashed}\" style=\"stroke:var(--c{colour})\"")
 }
 
-/// 1, 2 or 5 of a power of ten.
+/// The first of 1, 2, 5 and 10 times the number's power of ten that satisfies `is_good`.
 fn nice(number: f64, is_good: impl Fn(f64) -> bool) -> f64 {
     let power = 10_f64.powf(number.max(1e-6).log10().floor());
     let candidates = [1.0, 2.0, 5.0, 10.0].map(|part| part * power);
@@ -234,7 +231,8 @@ fn nice_below(number: f64) -> f64 {
     }
 }
 
-/// The times that have a line: 1, 2 and 5 of each power of ten, or the powers alone.
+/// The latencies that get a grid line: 1, 2 and 5 times each power of ten, or only the powers if
+/// those are too many.
 fn lines(low: f64, high: f64) -> Vec<f64> {
     let first = low.log10().floor();
     let all = (0..16).flat_map(|power| {
@@ -250,7 +248,7 @@ fn lines(low: f64, high: f64) -> Vec<f64> {
     kept.map(|(_, ms)| ms).collect()
 }
 
-/// Between two numbers below the curves: about six of them are readable.
+/// The distance between ticks on the horizontal axis, for about six labels.
 fn step(across: Across, width: f64) -> f64 {
     const HOUR: f64 = 3_600.0;
     let clock = [15.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1_800.0, HOUR];
@@ -281,7 +279,7 @@ fn shown_time(ms: f64) -> String {
     }
 }
 
-/// With as many digits as it needs, and no more than three behind the point.
+/// Formats a number with at most three decimals and no trailing zeros.
 fn trimmed(number: f64) -> String {
     let text = format!("{number:.3}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()

@@ -10,15 +10,15 @@ use rustix::time::{
 };
 use tokio::io::unix::AsyncFd;
 
-/// Nanoseconds of a second.
+/// One second in nanoseconds.
 pub(super) const SECOND: u64 = 1_000_000_000;
 
-/// A moment, in nanoseconds of the machine's steady clock.
+/// The monotonic clock, in nanoseconds.
 pub(super) fn now() -> u64 {
     nanos(clock_gettime(ClockId::Monotonic))
 }
 
-/// Nanoseconds that this thread has worked for.
+/// This thread's CPU time, in nanoseconds.
 pub(super) fn worked() -> u64 {
     nanos(clock_gettime(ClockId::ThreadCPUTime))
 }
@@ -29,7 +29,7 @@ fn nanos(time: Timespec) -> u64 {
     seconds.saturating_mul(SECOND).saturating_add(rest)
 }
 
-/// Wakes its thread at a moment.
+/// A `timerfd` timer that wakes at an absolute time.
 #[derive(Debug)]
 pub(super) struct Timer(AsyncFd<OwnedFd>);
 
@@ -44,7 +44,7 @@ impl Timer {
         AsyncFd::new(timer).map(Self)
     }
 
-    /// Until `at`; at once, if that has passed. May be dropped and called again.
+    /// Waits until `at`, or returns immediately if that has passed. Cancel-safe.
     pub(super) async fn until(&self, at: u64) -> io::Result<()> {
         if at <= now() {
             return Ok(());
@@ -57,7 +57,7 @@ impl Timer {
                 tv_nsec: part(at % SECOND),
             },
         };
-        // Setting it anew also forgets that it rang for somebody who did not wait.
+        // Setting the timer also clears any expiry that a cancelled wait left unread.
         timerfd_settime(self.0.get_ref(), TimerfdTimerFlags::ABSTIME, &at)?;
         loop {
             let mut ready = self.0.readable().await?;

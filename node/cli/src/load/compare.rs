@@ -11,19 +11,19 @@ use serde::Serialize;
 use super::histogram::{Bin, within};
 use super::report::{Measured, SliceReport};
 
-/// The name and version of a comparison's form in JSON.
+/// The name and version of a comparison's JSON format.
 pub(crate) const FORM: &str = "tollbook.load-comparison/1";
-/// Parts that a run is cut into, at most, and with fewer than the other nothing is said.
+/// The most blocks that a run is cut into, and the fewest that allow a conclusion.
 const PARTS: (usize, usize) = (20, 5);
-/// How often it is drawn.
+/// The number of bootstrap resamples.
 const DRAWS: usize = 1_000;
-/// Calls that must lie beyond a quantile before it says anything.
+/// The fewest calls above a quantile for it to be compared.
 const BEYOND_MIN: f64 = 10.0;
-/// How the intervals are made, in the words of whoever reads them.
+/// Describes the method in reports.
 pub(crate) const METHOD: &str =
     "95 % confidence intervals from a block bootstrap (up to 20 time slices per run)";
 
-/// Two runs beside each other.
+/// The comparison of two runs.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Comparison {
     pub(crate) form: &'static str,
@@ -31,27 +31,27 @@ pub(crate) struct Comparison {
     pub(crate) figures: Vec<Compared>,
 }
 
-/// One figure of both.
+/// One metric of both runs.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Compared {
     pub(crate) name: &'static str,
     pub(crate) unit: &'static str,
     pub(crate) one: Option<f64>,
     pub(crate) other: Option<f64>,
-    /// The other's less the first's: the estimate, and the interval that holds it.
+    /// `other` minus `one`: the estimate, and the bounds of its confidence interval.
     pub(crate) difference: Option<[f64; 3]>,
     pub(crate) verdict: Significance,
 }
 
-/// What may be said of a difference.
+/// Whether a difference is statistically significant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Significance {
-    /// The other's is higher.
+    /// The second run's value is significantly higher.
     Higher,
-    /// The other's is lower.
+    /// The second run's value is significantly lower.
     Lower,
-    /// No difference that can be told from chance.
+    /// The difference is not significant.
     Chance,
     /// There are too few calls, or too little time.
     TooFew,
@@ -65,9 +65,9 @@ const FIGURES: [(&str, &str, Option<f64>); 4] = [
     ("p99", "ms", Some(0.99)),
 ];
 
-/// A run as it is drawn from.
+/// A run cut into blocks for resampling. Each `Vec<f64>` has one entry per block.
 struct RunSamples {
-    /// How many calls of each part took so long.
+    /// Each latency bin, with its number of calls in each block.
     bins: Vec<(Bin, Vec<f64>)>,
     calls: Vec<f64>,
     came: Vec<f64>,
@@ -83,7 +83,7 @@ pub(crate) fn compare(one: &Measured, other: &Measured, took_turns: bool) -> Com
             .collect::<Vec<_>>()
     };
     let climbs = rates(one).windows(2).any(|two| two.first() != two.last());
-    // Parts of the same step belong together, too.
+    // Runs with the same rising rates are paired too, step by step.
     let is_paired = took_turns || (climbs && rates(one) == rates(other));
     let shorter = one.slices.len().min(other.slices.len());
     let parts = |run: &Measured| {
@@ -144,7 +144,7 @@ pub(crate) fn compare(one: &Measured, other: &Measured, took_turns: bool) -> Com
     }
 }
 
-/// What 95 of 100 draws lie between.
+/// The interval that contains 95 % of the resamples.
 fn interval(mut drawn: Vec<f64>) -> Option<(f64, f64)> {
     drawn.sort_unstable_by(f64::total_cmp);
     let out = drawn.len() / 40;
@@ -190,7 +190,7 @@ impl RunSamples {
         self.seconds.len()
     }
 
-    /// The figures of a run in which each part happened so often.
+    /// The metrics of a resample in which each block occurs as often as `times` says.
     fn figures(&self, times: &[f64]) -> Vec<Option<f64>> {
         let weigh = |counts: &[f64]| -> f64 {
             let both = counts.iter().zip(times);
@@ -217,13 +217,12 @@ impl RunSamples {
     }
 }
 
-/// Numbers that are as good as random and the same each time, so that a comparison says the same of
-/// the same files.
+/// A seeded random number generator, so that comparing the same files gives the same result.
 struct SeededRandom(u64);
 
 impl SeededRandom {
-    /// How often each of so many parts is drawn. One less is drawn than there are: so few parts
-    /// would else seem to differ less than they do.
+    /// Draws `parts - 1` blocks with replacement, and returns how often each was drawn. Drawing one
+    /// fewer corrects the underestimated variance of a small sample.
     fn draw(&mut self, parts: usize) -> Vec<f64> {
         let mut times = vec![0.0; parts];
         for _ in 1..parts {
@@ -254,7 +253,7 @@ mod tests {
     use crate::load::histogram::Times;
     use crate::load::report::Figures;
 
-    /// A run of so many slices, whose calls take about so long; `seed` is its weather.
+    /// A run of `slices` slices whose calls take about `us` microseconds; `seed` sets the noise.
     fn run(slices: u32, us: u64, seed: u64) -> Measured {
         let mut weather = SeededRandom(seed);
         let slice = |at: u32| {
@@ -310,7 +309,7 @@ mod tests {
         assert_eq!(verdicts(&compare(&one, &one, true)), [Chance; 4]);
     }
 
-    /// Of runs that do not differ, about one of twenty seems to; here whole runs are drawn.
+    /// About one in twenty pairs of equivalent runs is a false positive.
     #[test]
     fn runs_that_do_not_differ_rarely_seem_to() {
         let seems = |seed: u64| {

@@ -19,9 +19,9 @@ use super::requests::Letter;
 use super::wire::{LoadSocket, Unsent};
 use crate::client::AdminSocket;
 
-/// Bytes of one answer.
+/// The size limit of one response.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// Addresses of one name that are tried.
+/// The most addresses of one host name that are tried.
 const ADDRESSES_MAX: usize = 8;
 
 /// An endpoint's address, looked up once.
@@ -37,45 +37,44 @@ pub(super) struct ResolvedEndpoint {
 pub(crate) enum ConnectionReuse {
     /// Each call has a connection of its own.
     No,
-    /// As clients do it.
+    /// Connections are reused, as real clients do.
     Yes,
 }
 
-/// Why there is no place.
+/// Why an endpoint's address cannot be resolved.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoPlace {
-    /// The host's name.
     #[error("cannot resolve the host name")]
     Name(#[source] io::Error),
-    /// The URL.
+    /// The URL is invalid.
     #[error(transparent)]
     Url(#[from] TargetError),
 }
 
-/// A connection that is kept from call to call.
+/// A connection to an endpoint, with its last response.
 pub(super) struct LoadConnection {
     wire: LoadSocket,
-    /// What answered the last request.
+    /// The response message to the last request.
     message: Vec<u8>,
     known: KnownAnswer,
 }
 
-/// What else there is to an answer than its message.
+/// A response's metadata.
 #[derive(Debug)]
 pub(super) struct AnswerDetails {
     pub(super) status: StatusCode,
-    /// The session that the server has begun.
+    /// The session ID that the server assigned.
     pub(super) session: Option<HeaderValue>,
-    /// Messages that came before the answer, in a stream.
+    /// The number of messages that preceded the response in its stream.
     pub(super) before: u64,
 }
 
-/// What became of a request.
+/// The result of sending a request.
 #[derive(Debug)]
 pub(super) enum SendResult {
     Heard(AnswerDetails),
     Fault(CallFault),
-    /// The connection was closed before a byte of it was sent.
+    /// The connection was closed before any byte of the request was sent.
     Not,
 }
 
@@ -101,12 +100,12 @@ impl ResolvedEndpoint {
         })
     }
 
-    /// The URL without what follows `?`: some servers want a secret there.
+    /// The URL without its query, where some servers expect a secret.
     pub(super) fn shown(&self) -> String {
         self.url[..Position::AfterPath].to_owned()
     }
 
-    /// What a request's first line and its `Host` say.
+    /// The request target and the `Host` header.
     pub(super) fn target(&self) -> Result<(&str, HeaderValue), TargetError> {
         let host = &self.url[Position::BeforeHost..Position::AfterPort];
         let host = HeaderValue::from_str(host);
@@ -118,7 +117,7 @@ impl ResolvedEndpoint {
         let socket = TcpStream::connect(&*self.addresses).await?;
         socket.set_nodelay(true)?;
         if kept == ConnectionReuse::No {
-            // Thousands of connections a second would else use up this machine's ports.
+            // Skip `TIME_WAIT`, or thousands of connections a second would exhaust the local ports.
             socket.set_zero_linger()?;
         }
         let stream: Box<dyn AdminSocket> = match &self.tls {
@@ -134,12 +133,12 @@ impl ResolvedEndpoint {
 }
 
 impl LoadConnection {
-    /// The message that answered the last request; empty, if none did.
+    /// The response message to the last request; empty if there was none.
     pub(super) fn message(&self) -> &[u8] {
         &self.message
     }
 
-    /// Whether the last answer is a good one to the request with this id.
+    /// Checks that the last response is a successful one to the request with this ID.
     pub(super) fn judged(&mut self, heard: &AnswerDetails, id: &str) -> Result<(), CallFault> {
         self.known.judged(heard.status, &self.message, id)
     }
@@ -149,7 +148,7 @@ impl LoadConnection {
         self.wire.is_open()
     }
 
-    /// Sends a request and reads up to the message that answers `id`.
+    /// Sends a request and reads up to the response to `id`.
     pub(super) async fn ask(&mut self, request: &Letter, id: &str) -> SendResult {
         self.message.clear();
         match self.wire.send(request.bytes()).await {
@@ -182,8 +181,8 @@ impl LoadConnection {
         Ok(heard)
     }
 
-    /// Reads a stream up to the first answer in it; how many messages came before. What the server
-    /// asks of its client meanwhile has no answer: this client has nothing to offer.
+    /// Reads a stream up to the response, and returns how many messages preceded it. Requests from
+    /// the server are ignored, since this client offers no capabilities.
     async fn read_events(&mut self, id: &str) -> Result<u64, CallFault> {
         let mut splitter = Splitter::new(ANSWER_BYTES_MAX);
         let (mut before, mut data) = (0, Vec::new());
@@ -200,7 +199,7 @@ impl LoadConnection {
                     | ServerMessage::Request { .. }
                     | ServerMessage::Rubbish(_) => false,
                 };
-                // What a stream ends with is what is judged, if no answer comes.
+                // If no response comes, the stream's last message is checked in its place.
                 self.message = message;
                 if is_answer {
                     return Ok(before);
@@ -215,7 +214,7 @@ impl LoadConnection {
         }
     }
 
-    /// Reads what follows an answer, so that the connection can be used again.
+    /// Reads the rest of the body, so that the connection can be reused.
     pub(super) async fn settle(&mut self) -> Result<(), CallFault> {
         let mut rest = Vec::new();
         while self.wire.more(&mut rest).await? {
@@ -224,7 +223,7 @@ impl LoadConnection {
         Ok(())
     }
 
-    /// Whether nothing comes behind the answer.
+    /// Whether the body has been read completely.
     pub(super) fn is_settled(&self) -> bool {
         self.wire.is_settled()
     }

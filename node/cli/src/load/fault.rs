@@ -11,45 +11,45 @@ use tollbook_mcp::inspect::{ResponseClass, ServerMessage, inspect};
 
 use crate::text::shown;
 
-/// Characters of a server's own words that are shown.
+/// The most characters shown of a server's error message.
 const WORDS_MAX: usize = 200;
-/// Bytes of an answer that is worth remembering.
+/// The largest response that is cached as known to be good.
 const KNOWN_BYTES_MAX: usize = 64 << 10;
 
-/// What went wrong with a call.
+/// Why a call failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CallFault {
-    /// A result that asks the user something first.
+    /// A result that requires more input from the user.
     AsksBack,
-    /// The connection broke before the answer was whole.
+    /// The connection broke before the response was complete.
     Broken,
     /// A JSON-RPC error.
     Error,
-    /// No answer in time.
+    /// No response before the timeout.
     Late,
     /// No connection was made, so nothing was sent.
     NoConnection,
-    /// An answer to another request.
+    /// A response with another request's ID.
     OtherId,
-    /// An HTTP status that says no, without a message.
+    /// An HTTP error status without a JSON-RPC error, or any 401 or 403.
     Status(StatusCode),
     /// A result with `isError`.
     ToolError,
-    /// An answer that is larger than it may be.
+    /// A response over the size limit.
     TooLarge,
-    /// Nothing that can be read as the answer.
+    /// The body is not a JSON-RPC response.
     Unreadable,
     /// The call came too late to be sent: all connections were busy.
     Unsent,
 }
 
-/// What a fault says of the call.
+/// The category of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum FaultKind {
-    /// It was answered, but not as it should be.
+    /// The call got a response, but not a successful one.
     Wrong,
-    /// It was sent, or was to be, and nobody answered.
+    /// The call was sent, or a connection was attempted, but no response came.
     Lost,
     /// It was never sent.
     Unsent,
@@ -70,7 +70,7 @@ impl CallFault {
         }
     }
 
-    /// Whether the time that was waited says how long the call took, at least.
+    /// Whether the time waited is a lower bound on the call's latency.
     pub(super) fn is_slow(self) -> bool {
         matches!(self, Self::Late | Self::Unsent)
     }
@@ -95,8 +95,8 @@ impl fmt::Display for CallFault {
     }
 }
 
-/// An answer that was found good. Most servers give the same one again and again but for its id,
-/// and comparing bytes takes a tenth of the time that reading them does.
+/// A cached successful response. Most servers repeat the same response except for its ID, and
+/// comparing bytes is ten times faster than parsing them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownAnswer {
     answer: Vec<u8>,
@@ -104,7 +104,7 @@ pub(super) struct KnownAnswer {
 }
 
 impl KnownAnswer {
-    /// As [`judged`], and remembers a good answer.
+    /// Like [`judged`], and caches a successful response.
     pub(super) fn judged(
         &mut self,
         status: StatusCode,
@@ -116,7 +116,7 @@ impl KnownAnswer {
         }
         judged(status, message, id)?;
         self.answer.clear();
-        // An answer that repeats the id elsewhere could differ in the one and not in the other.
+        // Cache only if the ID occurs once; otherwise the wrong occurrence could be compared.
         let mut places = std::str::from_utf8(message)
             .unwrap_or_default()
             .match_indices(id);
@@ -129,7 +129,7 @@ impl KnownAnswer {
         Ok(())
     }
 
-    /// Whether the message is the known answer with this id in the place of the other.
+    /// Whether the message equals the cached response, except that it has this ID.
     fn is_like(&self, message: &[u8], id: &str) -> bool {
         let id_end = self.id_at + id.len();
         !message.is_empty()
@@ -140,10 +140,10 @@ impl KnownAnswer {
     }
 }
 
-/// Whether an answer is a good one, by its status and its message.
+/// Checks a response's status and message.
 pub(super) fn judged(status: StatusCode, message: &[u8], id: &str) -> Result<(), CallFault> {
     match judge(message, id) {
-        // Whatever else stands there: what is missing is a token.
+        // A 401 or 403 means a token problem, whatever the body says.
         _ if is_about_token(status) => Err(CallFault::Status(status)),
         Ok(()) | Err(CallFault::Unreadable) if !status.is_success() => {
             Err(CallFault::Status(status))
@@ -156,7 +156,7 @@ pub(super) fn is_about_token(status: StatusCode) -> bool {
     [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status)
 }
 
-/// Whether this is the answer to the request with this id, and a good one.
+/// Checks that the message is a successful response to the request with this ID.
 fn judge(message: &[u8], id: &str) -> Result<(), CallFault> {
     let ServerMessage::Response(answer) = inspect(message) else {
         return Err(CallFault::Unreadable);
@@ -169,20 +169,20 @@ fn judge(message: &[u8], id: &str) -> Result<(), CallFault> {
     };
     match answer.id {
         Some(given) if given.token() == id => class,
-        // Who could not read a request cannot name it.
+        // A server that could not parse a request cannot return its ID.
         None => class,
         Some(_) => Err(CallFault::OtherId),
     }
 }
 
-/// What the server itself says of what went wrong, for a terminal and without the token.
+/// The server's own error message, made safe for a terminal and with the token removed.
 pub(super) fn words(message: &[u8], secret: Option<&str>) -> Option<String> {
     let value: Value = serde_json::from_slice(message).unwrap_or_default();
     let places = ["/error/message", "/result/content/0/text"];
     let said = places
         .iter()
         .find_map(|place| value.pointer(place)?.as_str());
-    // Many say it in a sentence; a whole page is for a browser.
+    // Fall back to a plain-text body, but not to HTML or JSON.
     let sentence = std::str::from_utf8(message).ok();
     let sentence = sentence.filter(|text| !text.trim_start().starts_with(['<', '{', '[']));
     let said = said.or(sentence).map(str::trim);
@@ -258,7 +258,7 @@ mod tests {
             Err(CallFault::OtherId)
         );
         assert_eq!(judged(&answer("1009", "b"), "1009"), Ok(()));
-        // One that says its id twice is not taken for known.
+        // A response that contains its ID twice is not cached.
         assert_eq!(judged(&answer("1010", "1010"), "1010"), Ok(()));
         assert_eq!(
             judged(&answer("1010", "1011"), "1011"),

@@ -4,23 +4,23 @@ use hdrhistogram::Histogram;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Longer times count as this one: a day, in microseconds.
+/// Longer latencies are clamped to this: a day, in microseconds.
 const LONGEST_US: u64 = 86_400_000_000;
-/// Significant digits that are kept of a time.
+/// The histogram's precision in significant digits.
 const DIGITS: u8 = 2;
-/// Different times that a report may have.
+/// The most bins accepted when reading a report.
 const BINS_MAX: usize = 1 << 16;
 
-/// Times of calls, in microseconds. In JSON a list of `[microseconds, calls]`.
+/// Call latencies in microseconds. In JSON, a list of `[microseconds, calls]`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Times(Histogram<u64>);
 
-/// All calls whose times are not told apart.
+/// One histogram bin: a latency range and its number of calls.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Bin {
-    /// The shortest that they may have taken.
+    /// The inclusive lower bound.
     pub(super) from: u64,
-    /// They took less.
+    /// The exclusive upper bound.
     pub(super) to: u64,
     pub(super) calls: u64,
 }
@@ -49,7 +49,7 @@ impl Times {
         self.0.len()
     }
 
-    /// The time, in microseconds, that this part of the calls stayed within; none without calls.
+    /// The latency at this quantile, in microseconds. `None` without calls.
     pub(crate) fn quantile(&self, quantile: f64) -> Option<f64> {
         let bins = self.bins().map(|bin| (bin, bin.calls as f64));
         within(bins, self.calls() as f64, quantile)
@@ -76,8 +76,8 @@ impl Times {
     }
 }
 
-/// The time that a part of `all` calls stayed within. Within a bin calls are taken to be spread
-/// evenly, so that two runs do not seem to differ by the width of one.
+/// The latency at a quantile of `all` calls. It interpolates linearly within a bin, so that two
+/// runs do not appear to differ by a bin's width.
 pub(super) fn within(
     bins: impl Iterator<Item = (Bin, f64)>,
     all: f64,

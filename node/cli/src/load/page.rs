@@ -9,7 +9,7 @@ use crate::text::escaped;
 
 const STYLE: &str = include_str!("page.css");
 
-/// What a page is about: one endpoint, or two beside each other.
+/// One of the one or two endpoints that a page shows.
 struct PageSubject<'r> {
     name: &'r str,
     measured: &'r Measured,
@@ -33,7 +33,7 @@ pub(crate) fn of_run(report: &LoadReport, comparison: Option<&Comparison>) -> St
     );
     let mut out = head(&subjects, &how);
     body(&subjects, comparison, &report.warnings(), &mut out);
-    // In JSON this is the same text, and in HTML it cannot end the element.
+    // Escaping `<` leaves the JSON equivalent, and stops it from closing the `script` element.
     let data = serde_json::to_string(report).unwrap_or_default();
     out += &format!("{DATA_BEGIN}{}{DATA_END}\n", data.replace('<', "\\u003c"));
     out + "</body>\n</html>\n"
@@ -132,7 +132,7 @@ fn body(
     faults(subjects, out);
 }
 
-/// Which quantiles of one endpoint are drawn, or of each of two.
+/// The curves to draw: four quantiles for one endpoint, or p50 and p99 for each of two.
 fn curves(
     subjects: &[PageSubject<'_>],
     points: impl Fn(usize, fn(&Figures) -> Option<f64>) -> Vec<(f64, Option<f64>)>,
@@ -235,7 +235,7 @@ fn differences(subjects: &[PageSubject<'_>], comparison: &Comparison, out: &mut 
     );
 }
 
-/// The figures of one endpoint as a table: of each rate, and of all.
+/// Writes one endpoint's results as a table, with a row for each rate and one for the total.
 fn figures(subject: &PageSubject<'_>, rates: &[(f64, Figures)], out: &mut String) {
     let name = match subject.name {
         "" => "Figures".to_owned(),

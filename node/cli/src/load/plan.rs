@@ -5,36 +5,36 @@ use std::time::Duration;
 
 use super::clock::SECOND;
 
-/// Slices of a run whose figures are kept apart, about.
+/// The approximate number of time slices for which a run collects separate statistics.
 const SLICES: usize = 100;
 /// The shortest slice that is worth a point of a curve.
 const SLICE_MIN: u64 = SECOND / 10;
-/// Turns that each of two endpoints has, at least and at most.
+/// The minimum and maximum number of turns for each of two endpoints.
 const ROUNDS: (u64, u64) = (10, 60);
-/// How long a turn is, where there may be as many as that makes.
+/// The length of a turn, unless that puts their number outside [`ROUNDS`].
 const TURN: u64 = SECOND;
 
 /// How often a call is due.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Pace {
-    /// Whenever a connection has its answer.
+    /// Closed loop: each connection sends its next call when it gets a response.
     Closed,
-    /// So many a second.
+    /// A constant number of calls per second.
     Steady(f64),
-    /// From one rate to another, in so many steps.
+    /// From one rate to another, in equal steps.
     Steps {
-        /// Calls a second of the first.
+        /// Calls per second in the first step.
         from: f64,
-        /// And of the last.
+        /// Calls per second in the last step.
         to: f64,
         /// At least two.
         steps: u32,
     },
-    /// From one rate to another, evenly.
+    /// From one rate to another, linearly.
     Ramp {
-        /// Calls a second at first.
+        /// Calls per second at the start.
         from: f64,
-        /// And in the end.
+        /// Calls per second at the end.
         to: f64,
     },
 }
@@ -45,25 +45,25 @@ pub(super) struct LoadPeriod {
     /// Nanoseconds since the run began.
     pub(super) begin: u64,
     pub(super) length: u64,
-    /// Calls a second, at its begin and its end; none where calls wait for one another.
+    /// Calls per second at its start and its end. `None` in a closed loop.
     pub(super) rate: Option<(f64, f64)>,
-    /// Calls that were due before it, and those of its own.
+    /// The number of calls due before this period, and (`calls`) within it.
     first: u64,
     calls: u64,
 }
 
-/// When one endpoint is called.
+/// The periods in which one endpoint is called.
 #[derive(Clone, Debug)]
 pub(super) struct LoadPlan {
     spans: Vec<LoadPeriod>,
-    /// Slices of each span.
+    /// The number of slices in each period.
     parts: u64,
 }
 
 /// A call that is due.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct DueCall {
-    /// From 0 on; no other call of the run has it.
+    /// The call's number, from 0, which is unique for the endpoint.
     pub(super) number: u64,
     /// Nanoseconds since the run began.
     pub(super) at: u64,
@@ -76,22 +76,22 @@ pub(super) struct Schedule<'p> {
     plan: &'p LoadPlan,
     span: usize,
     next: u64,
-    /// Threads, which share the calls out among them.
+    /// The number of threads; each takes every n-th call.
     every: u64,
 }
 
-/// What a connection does that has its answer, where calls wait for one another.
+/// The next action of an idle connection in a closed loop.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum NextAction {
-    /// The next call, in this slice.
+    /// Send the next call, and count it in this slice.
     Call(usize),
-    /// It waits until then: the other endpoint has its turn.
+    /// Wait until this time, because it is the other endpoint's turn.
     Wait(u64),
     Over,
 }
 
 impl Pace {
-    /// Rates at the begin and the end of each stage.
+    /// The rates at the start and the end of each stage.
     fn stages(self) -> Vec<Option<(f64, f64)>> {
         match self {
             Self::Closed => vec![None],
@@ -152,7 +152,7 @@ impl LoadPlan {
         self.spans.last().map_or(0, LoadPeriod::end)
     }
 
-    /// Calls that are due, if that is known.
+    /// The total number of calls. `None` in a closed loop.
     pub(super) fn calls(&self) -> Option<u64> {
         let last = self.spans.last()?;
         last.rate.map(|_| last.first + last.calls)
@@ -180,7 +180,7 @@ impl LoadPlan {
         }
     }
 
-    /// What is to be done at this time, where calls wait for one another.
+    /// The next action at this time, in a closed loop.
     pub(super) fn next(&self, at: u64) -> NextAction {
         let begun = self.spans.partition_point(|span| span.begin <= at);
         if let Some(slice) = self.slice(at) {
@@ -213,7 +213,7 @@ impl LoadPlan {
 impl LoadPeriod {
     fn new(begin: u64, length: u64, rate: Option<(f64, f64)>, first: u64) -> Self {
         let seconds = length as f64 / SECOND as f64;
-        // What is lost in the last digit must not cost a call.
+        // The epsilon stops a rounding error from dropping a call.
         let calls = rate.map_or(0, |(from, to)| whole((from + to) / 2.0 * seconds + 1e-6));
         Self {
             begin,
@@ -228,7 +228,8 @@ impl LoadPeriod {
         self.begin + self.length
     }
 
-    /// When the call with this number is due: as many are before it as the rate makes until then.
+    /// When the call with this number is due: the time at which the integral of the rate reaches
+    /// it.
     fn due(&self, number: u64) -> u64 {
         let calls = number.saturating_sub(self.first) as f64;
         let (from, to) = self.rate.unwrap_or_default();
@@ -262,8 +263,8 @@ impl Iterator for Schedule<'_> {
     }
 }
 
-/// Who has a turn. Every other round has the other order, so that what gets slower with time does
-/// so for both.
+/// The endpoint that has this turn. Every other round reverses the order, so that a gradual
+/// slowdown affects both equally.
 fn whose(turn: u64, endpoints: u64) -> u64 {
     let (round, place) = (turn / endpoints, turn % endpoints);
     if round % 2 == 0 {
@@ -279,7 +280,7 @@ fn part_of((from, to): (f64, f64), turn: u64, turns: u64) -> (f64, f64) {
     (rate(turn), rate(turn + 1))
 }
 
-/// The whole number below one that is not negative.
+/// Rounds a non-negative number down.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,

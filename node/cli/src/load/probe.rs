@@ -21,56 +21,56 @@ use crate::text::shown;
 const PAGES_MAX: usize = 16;
 /// Names of tools that an error lists.
 const NAMES_MAX: usize = 8;
-/// For a server to take its leave of a session.
+/// The timeout for ending a session.
 const LEAVE_WITHIN: Duration = Duration::from_secs(1);
 
-/// What is to be called.
+/// The call that a load test repeats.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LoadCall {
-    /// None: a tool that only reads and needs nothing.
+    /// `None` selects a read-only tool that needs no arguments.
     pub(crate) tool: Option<String>,
-    /// An object.
+    /// The arguments, as a JSON object.
     pub(crate) arguments: Option<Value>,
-    /// How long a request is at least.
+    /// The minimum size of a request's body; shorter ones are padded.
     pub(crate) bytes: usize,
-    /// Whether an error is an answer like any other.
+    /// Whether error responses count as successes.
     pub(crate) accept_errors: bool,
 }
 
-/// An endpoint that answers.
+/// An endpoint that has been probed successfully.
 pub(super) struct Contact {
     pub(super) place: ResolvedEndpoint,
     pub(super) speech: Speech,
     pub(super) token: Option<BearerHeader>,
-    /// What it calls itself.
+    /// The server's name and version, as it reports them.
     pub(super) server: String,
     tools: Vec<Value>,
     arguments: HeaderParams,
 }
 
-/// A request that the load is made of.
+/// The method and parameters of the repeated request.
 #[derive(Clone, Debug)]
 pub(super) struct Chosen {
     method: &'static str,
     params: Value,
-    /// Whether nobody said which.
+    /// Whether the request was chosen automatically, without `--tool`.
     pub(super) is_our_choice: bool,
 }
 
-/// A session of the eras that have them; empty in the others.
+/// An MCP session. It has no ID in the stateless revisions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LoadSession {
     id: Option<HeaderValue>,
 }
 
-/// A session that a server has begun.
+/// The result of an `initialize` handshake.
 struct Begun {
     session: LoadSession,
     revision: Version,
     server: Value,
 }
 
-/// A line, and what every request on it says.
+/// A probing connection, with its session and request counter.
 struct Talk {
     line: LoadConnection,
     session: LoadSession,
@@ -78,7 +78,7 @@ struct Talk {
 }
 
 impl Chosen {
-    /// As people call it.
+    /// The tool's name, or else the method.
     pub(super) fn name(&self) -> &str {
         let tool = text_at(&self.params, "/name");
         tool.filter(|_| self.method == TOOLS_CALL)
@@ -91,7 +91,7 @@ impl Chosen {
 }
 
 impl LoadSession {
-    /// Begins one on a line, where the revision has sessions.
+    /// Starts a session on a connection, if the revision has sessions.
     pub(super) async fn begin(
         line: &mut LoadConnection,
         speech: &Speech,
@@ -112,7 +112,7 @@ impl LoadSession {
         template.letter(self.id.as_ref())
     }
 
-    /// Ends it. Servers forget sessions by themselves, too.
+    /// Ends the session. This is best effort, since servers also expire sessions.
     pub(super) async fn end(self, line: &mut LoadConnection, template: &RequestTemplate) {
         if let Some(id) = &self.id {
             let farewell = template.farewell(id);
@@ -161,7 +161,7 @@ async fn begin(line: &mut LoadConnection, speech: &Speech) -> Result<Begun, Call
 }
 
 impl Contact {
-    /// Finds out how an endpoint is spoken to, and what it has.
+    /// Connects to an endpoint, negotiates the revision and lists its tools.
     pub(super) async fn make(
         url: &str,
         token: Option<BearerHeader>,
@@ -200,7 +200,8 @@ impl Contact {
         if revision.is_none_or(|revision| revision.era() == Era::Modern) {
             let mut talk = self.talk().await?;
             match self.list(&mut talk).await {
-                // A server without sessions may answer though it knows nothing of this revision.
+                // A stateless server may respond without knowing this revision, so check
+                // `resultType`.
                 Ok(first) if revision.is_some() || text_at(&first, "/resultType").is_some() => {
                     let info = first.pointer("/_meta/io.modelcontextprotocol~1serverInfo");
                     self.server = info.map(name_of).unwrap_or_default();
@@ -285,7 +286,7 @@ impl Contact {
         }
     }
 
-    /// What the load is to be made of.
+    /// Chooses the request to repeat.
     pub(super) fn choose(&self, call: &LoadCall) -> Result<Chosen, LoadTestError> {
         let Some(name) = &call.tool else {
             return Ok(self.choose_alone());
@@ -315,8 +316,8 @@ impl Contact {
         })
     }
 
-    /// A tool that says that it changes nothing, and needs no arguments. The list of tools is asked
-    /// for where there is none: what an unknown tool does, it would do thousands of times.
+    /// Chooses a tool that declares itself read-only and needs no arguments. Falls back to
+    /// `tools/list`, because an unknown tool's side effects would be repeated thousands of times.
     fn choose_alone(&self) -> Chosen {
         let harmless = |tool: &&Value| {
             let only_reads = tool.pointer("/annotations/readOnlyHint");
@@ -406,7 +407,7 @@ fn wants_token(fault: CallFault) -> bool {
     matches!(fault, CallFault::Status(status) if is_about_token(status))
 }
 
-/// A fault, and what the server says of it.
+/// Describes a fault, with the server's error message if there is one.
 fn said(fault: CallFault, message: &[u8], token: Option<&BearerHeader>) -> String {
     match words(message, token.map(BearerHeader::secret)) {
         Some(words) => format!("{fault}: {words}"),
@@ -424,7 +425,7 @@ fn text_at<'v>(value: &'v Value, place: &str) -> Option<&'v str> {
     value.pointer(place)?.as_str()
 }
 
-/// A server as it calls itself.
+/// The name and version in a server's `serverInfo`.
 fn name_of(info: &Value) -> String {
     let part = |key: &str| text_at(info, key).map(|text| shown(text, 60));
     let parts = [part("/name"), part("/version")];

@@ -6,30 +6,30 @@ use serde::{Deserialize, Serialize};
 use super::fault::FaultKind;
 use super::histogram::Times;
 
-/// The name and version of the form. Fields are added to it, and none changes its meaning.
+/// The name and version of the format. Fields may be added, but none changes its meaning.
 pub(crate) const FORM: &str = "tollbook.load/1";
 /// Slices that a report may have: more than any run makes.
 const SLICES_MAX: usize = 10_000;
-/// What a page of HTML has before and after the report that it was made from.
+/// The HTML before and after the JSON report that a page embeds.
 pub(super) const DATA_BEGIN: &str = "<script type=\"application/json\" id=\"report\">";
 pub(super) const DATA_END: &str = "</script>";
 
-/// One run.
+/// The report of one run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct LoadReport {
-    /// [`FORM`].
+    /// Always [`FORM`].
     pub(crate) form: String,
-    /// Of the program that made it.
+    /// The version of Tollbook that wrote the report.
     pub(crate) version: String,
     /// When the first call was due, in RFC 3339.
     pub(crate) begun: String,
     /// How long calls were made.
     pub(crate) seconds: f64,
-    /// Whether somebody ended it before its time.
+    /// Whether a signal stopped the run early.
     pub(crate) stopped: bool,
     pub(crate) setup: Setup,
     pub(crate) generator: Generator,
-    /// One, or the direct one and the gate.
+    /// One endpoint, or the direct server and the gateway.
     pub(crate) endpoints: Vec<Measured>,
 }
 
@@ -38,61 +38,61 @@ pub(crate) struct LoadReport {
 pub(crate) struct Setup {
     /// `closed`, `steady`, `steps` or `ramp`.
     pub(crate) pace: String,
-    /// Calls a second, at first and in the end; none where calls wait for one another.
+    /// Calls per second at the start and at the end. `None` in a closed loop.
     pub(crate) rate: Option<(f64, f64)>,
     /// The most connections that may be open to an endpoint.
     pub(crate) connections: usize,
     pub(crate) threads: usize,
     /// Whether each call has a connection of its own.
     pub(crate) new_connections: bool,
-    /// For an answer, and for a call to be sent.
+    /// The timeout for a response, and for sending a call once it is due.
     pub(crate) timeout_seconds: f64,
-    /// Of a request's body.
+    /// The size of a request's body.
     pub(crate) request_bytes: usize,
-    /// Whether errors count as answers.
+    /// Whether error responses count as successes.
     pub(crate) accept_errors: bool,
 }
 
 /// Whether the generator itself kept up.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Generator {
-    /// The part of its time that the busiest thread worked.
+    /// The fraction of the time for which the busiest thread used the CPU.
     pub(crate) busy: f64,
-    /// How late 99 of 100 calls were at most through the generator alone.
+    /// The 99th percentile of the delay that the generator itself added to calls.
     pub(crate) behind_p99_ms: f64,
 }
 
-/// One endpoint.
+/// The results for one endpoint.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Measured {
     /// `direct` or `gate`, where there are two.
     pub(crate) name: Option<String>,
-    /// Without its query.
+    /// The URL without its query.
     pub(crate) url: String,
-    /// What the server calls itself.
+    /// The server's name and version, as it reports them.
     pub(crate) server: String,
     /// The protocol's revision.
     pub(crate) revision: String,
-    /// The tool, or the method where it is no tool.
+    /// The tool, or the method if the call is not a tool call.
     pub(crate) called: String,
-    /// For those who read the file; this program makes it anew from the slices.
+    /// For other readers of the file; Tollbook recomputes it from the slices.
     pub(crate) total: Figures,
     pub(crate) faults: Vec<SeenFault>,
     /// The most connections that were open at once.
     pub(crate) connections: usize,
-    /// Of all good answers, without heads.
+    /// The total size of all successful responses, without headers.
     pub(crate) answer_bytes: u64,
-    /// Messages that came before answers, in streams.
+    /// The number of messages that preceded responses in streams.
     pub(crate) messages_before: u64,
     pub(crate) slices: Vec<SliceReport>,
 }
 
-/// Calls that were not answered as they should be.
+/// The calls that failed in one way.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SeenFault {
     pub(crate) kind: FaultKind,
     pub(crate) what: String,
-    /// What the server said the first time.
+    /// The server's first error message for this fault.
     pub(crate) words: Option<String>,
     pub(crate) calls: u64,
 }
@@ -103,19 +103,19 @@ pub(crate) struct SliceReport {
     /// Seconds since the run began.
     pub(crate) at: f64,
     pub(crate) seconds: f64,
-    /// Calls a second that were due; none where calls wait for one another.
+    /// The scheduled calls per second. `None` in a closed loop.
     pub(crate) rate: Option<f64>,
     pub(crate) right: u64,
     pub(crate) wrong: u64,
     pub(crate) lost: u64,
     pub(crate) unsent: u64,
-    /// Right answers that came in this stretch.
+    /// Successful responses that arrived in this slice, whenever their calls were due.
     pub(crate) came: u64,
-    /// From when each call was due; of calls without an answer in time, how long was waited.
+    /// Latencies, measured from when each call was due. For a call that timed out, the time waited.
     pub(crate) times_us: Times,
 }
 
-/// Figures of any part of a run.
+/// Summary statistics for any part of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Figures {
     pub(crate) calls: u64,
@@ -123,7 +123,7 @@ pub(crate) struct Figures {
     pub(crate) wrong: u64,
     pub(crate) lost: u64,
     pub(crate) unsent: u64,
-    /// Right answers a second.
+    /// Successful responses per second.
     pub(crate) per_second: f64,
     pub(crate) mean_ms: Option<f64>,
     pub(crate) p50_ms: Option<f64>,
@@ -133,16 +133,16 @@ pub(crate) struct Figures {
     pub(crate) longest_ms: Option<f64>,
 }
 
-/// Why a file is no report.
+/// Why a file cannot be read as a report.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoReport {
-    /// It is something else.
+    /// It is not a load test report.
     #[error("it is not a `tollbook load` report; pass a file that `--report` wrote")]
     Other(#[source] Option<serde_json::Error>),
-    /// A form of another version.
+    /// It has another version of the format.
     #[error("its format is `{form}`, but this version reads `{FORM}`; upgrade tollbook")]
     Newer {
-        /// As it calls itself.
+        /// The format that the file declares.
         form: String,
     },
 }
@@ -180,13 +180,13 @@ impl LoadReport {
         Ok(report)
     }
 
-    /// Whether all calls had a good answer, and there were any.
+    /// Whether every endpoint had calls, and all of them succeeded.
     pub(crate) fn is_good(&self) -> bool {
         let good = |one: &Measured| one.total.right > 0 && one.total.right == one.total.calls;
         self.endpoints.iter().all(good)
     }
 
-    /// What to know before one believes the figures.
+    /// Warnings that the generator itself may have distorted the results.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         let Generator {
@@ -195,7 +195,7 @@ impl LoadReport {
         } = self.generator;
         let p50 = self.endpoints.iter().filter_map(|one| one.total.p50_ms);
         let p50 = p50.fold(f64::INFINITY, f64::min);
-        // A delay that hides in the answers' own times changes nothing that anybody reads.
+        // A delay that is small compared with the median latency does not matter.
         if behind_p99_ms > BEHIND_MS && behind_p99_ms > p50 / 10.0 {
             warnings.push(format!(
                 "the load generator fell behind its schedule: 1 % of calls were sent more than \
@@ -214,9 +214,9 @@ impl LoadReport {
     }
 }
 
-/// Calls that are later than this through the generator are worth a word.
+/// A generator delay above this causes a warning.
 const BEHIND_MS: f64 = 1.0;
-/// From this part of its time on a thread has none to spare.
+/// A thread that is busy for more than this fraction of the time counts as saturated.
 const BUSY: f64 = 0.9;
 
 #[derive(Deserialize)]
@@ -225,7 +225,7 @@ struct ReportHeader {
 }
 
 impl Measured {
-    /// A file may be anybody's, and what it says goes to a terminal.
+    /// Sanitizes all texts, because a report file is untrusted and is printed to a terminal.
     fn make_harmless(&mut self) {
         let own = [
             &mut self.url,
@@ -245,7 +245,7 @@ impl Measured {
         let rates = self.slices.iter().filter_map(|slice| slice.rate);
         let mut distinct: Vec<f64> = rates.collect();
         distinct.dedup();
-        // A ramp has another rate in each slice, and too few calls in one.
+        // Group rates, because a ramp has a different rate in each slice and too few calls in each.
         let wide = distinct.len().div_ceil(RATES_MAX).max(1);
         let mut found = Vec::new();
         for group in distinct.chunks(wide) {
@@ -259,9 +259,9 @@ impl Measured {
     }
 }
 
-/// Characters of a text in a report.
+/// The most characters of a text in a report.
 const TEXT_MAX: usize = 2_000;
-/// Rates that a table or a curve has.
+/// The most rates in a table or a curve.
 const RATES_MAX: usize = 20;
 
 impl SliceReport {
@@ -301,7 +301,7 @@ impl Figures {
         }
     }
 
-    /// Calls without a good answer.
+    /// The number of calls without a successful response.
     pub(crate) fn failed(&self) -> u64 {
         self.wrong + self.lost + self.unsent
     }

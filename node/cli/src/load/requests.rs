@@ -16,18 +16,18 @@ use crate::connect::params::HeaderParams;
 const FIRST_ID: u64 = 1_000_000_000;
 /// Digits of each id.
 const ID_DIGITS: usize = 10;
-/// Calls that have an id.
+/// The most calls in a run, so that every ID has [`ID_DIGITS`] digits.
 pub(super) const CALLS_MAX: u64 = 8_000_000_000;
 
 const MCP_METHOD: HeaderName = HeaderName::from_static("mcp-method");
 const MCP_NAME: HeaderName = HeaderName::from_static("mcp-name");
-/// What a request is filled up with, where a tool does not see it.
+/// The `_meta` field that pads a request, where the tool does not see it.
 const PADDING: &str = "padding";
 
 /// What all requests to one endpoint have in common.
 #[derive(Clone, Debug)]
 pub(super) struct Speech {
-    /// What a request's first line names.
+    /// The request target.
     path: String,
     pub(super) revision: Version,
     headers: HeaderMap,
@@ -38,7 +38,7 @@ pub(super) struct Speech {
 pub(super) struct RequestTemplate {
     path: String,
     headers: HeaderMap,
-    /// Before and behind the id.
+    /// The body before (`head`) and after (`tail`) the ID.
     head: String,
     tail: String,
 }
@@ -51,7 +51,7 @@ pub(super) struct Letter {
 }
 
 impl Speech {
-    /// `host`: what `Host` says. `token` goes nowhere but into its header.
+    /// `host` is the `Host` header. `token` is used only for the `Authorization` header.
     pub(super) fn new(path: &str, host: HeaderValue, token: Option<HeaderValue>) -> Self {
         let agent = concat!("tollbook-load/", env!("CARGO_PKG_VERSION"));
         let mut headers = HeaderMap::new();
@@ -69,15 +69,15 @@ impl Speech {
         }
     }
 
-    /// The same in another revision.
+    /// A copy that uses another revision.
     pub(super) fn of(&self, revision: Version) -> Self {
         let mut speech = self.clone();
         speech.revision = revision;
         speech
     }
 
-    /// A request. `arguments` say which of them a tool wants to see in headers; `bytes` is how long
-    /// the request is to be at least.
+    /// Builds a request. `arguments` says which arguments the tool wants copied into headers;
+    /// `bytes` is the minimum size of the body.
     pub(super) fn request(
         &self,
         method: &str,
@@ -119,7 +119,7 @@ impl Speech {
         }
     }
 
-    /// A message that nobody answers.
+    /// Builds a notification.
     pub(super) fn notification(&self, method: &str) -> RequestTemplate {
         RequestTemplate {
             path: self.path.clone(),
@@ -131,7 +131,7 @@ impl Speech {
 
     fn headers_of(&self, method: &str, params: &Value, arguments: &HeaderParams) -> HeaderMap {
         let mut headers = self.headers.clone();
-        // A session's revision is not agreed on before its first answer.
+        // The revision is not agreed until `initialize` has a response.
         if method != "initialize" {
             headers.insert(
                 PROTOCOL_VERSION,
@@ -176,14 +176,14 @@ impl RequestTemplate {
         Letter { bytes, id_at }
     }
 
-    /// What ends a session.
+    /// The `DELETE` request that ends a session.
     pub(super) fn farewell(&self, session: &HeaderValue) -> Letter {
         let bytes = self.above("DELETE", Some(session), 0);
         let id_at = bytes.len();
         Letter { bytes, id_at }
     }
 
-    /// All that stands above a body of this length.
+    /// The request line and headers for a body of this length.
     fn above(&self, method: &str, session: Option<&HeaderValue>, length: usize) -> Vec<u8> {
         let mut bytes = format!("{method} {} HTTP/1.1\r\n", self.path).into_bytes();
         let name = SESSION_ID;
@@ -200,7 +200,7 @@ impl RequestTemplate {
 }
 
 impl Letter {
-    /// Gives it the id of this call, which is also returned.
+    /// Writes this call's ID into the request, and returns the ID.
     pub(super) fn number(&mut self, call: u64) -> WrittenId {
         let id = WrittenId::of(call);
         let place = self.bytes.get_mut(self.id_at..self.id_at + ID_DIGITS);
@@ -215,7 +215,7 @@ impl Letter {
     }
 }
 
-/// The id of a call, as it is written.
+/// A call's ID as fixed-width decimal digits.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WrittenId([u8; ID_DIGITS]);
 
@@ -235,7 +235,7 @@ impl WrittenId {
     }
 }
 
-/// Who asks.
+/// The load generator's `clientInfo`.
 pub(super) fn client() -> Value {
     json!({ "name": "tollbook-load", "version": env!("CARGO_PKG_VERSION") })
 }
@@ -251,7 +251,7 @@ mod tests {
         speech.request(TOOLS_CALL, &params, &HeaderParams::default(), bytes)
     }
 
-    /// Head and body of the request for a call.
+    /// The headers and body of the request for a call.
     fn sent(template: &RequestTemplate, call: u64) -> (String, String) {
         let mut letter = template.letter(None);
         letter.number(call);

@@ -20,13 +20,13 @@ use super::requests::RequestTemplate;
 use super::stats::{LoadTally, Recent};
 use super::worker::{Crew, OpenConnection};
 
-/// Files that this process has open beside its connections, about.
+/// The approximate number of files that this process has open besides its connections.
 const OTHER_FILES: u64 = 64;
 
-/// One endpoint, as all threads know it.
+/// One endpoint and its settings, shared by all threads.
 pub(super) struct Site {
     pub(super) contact: Contact,
-    /// What the load is made of, as people call it.
+    /// The name of the repeated tool or method.
     pub(super) called: String,
     pub(super) template: RequestTemplate,
     pub(super) plan: LoadPlan,
@@ -34,7 +34,7 @@ pub(super) struct Site {
     pub(super) lines_at_first: usize,
     pub(super) lines_max: usize,
     pub(super) kept: ConnectionReuse,
-    /// For an answer once the call was sent, and for a call to be sent once it was due.
+    /// The timeout for a response once the call is sent, and for sending a call once it is due.
     pub(super) within: Duration,
     pub(super) accept_errors: bool,
 }
@@ -42,11 +42,11 @@ pub(super) struct Site {
 pub(super) struct LoadRun {
     sites: Vec<Site>,
     threads: usize,
-    /// Of each thread, one for each site.
+    /// One tally for each thread and endpoint.
     tallies: Vec<Mutex<LoadTally>>,
     begin: OnceLock<u64>,
     ready: Barrier,
-    /// No more calls are made.
+    /// Cancelled to stop making calls.
     pub(super) stop: CancellationToken,
 }
 
@@ -89,7 +89,7 @@ impl LoadRun {
         tally.expect("there is one for each thread and site").lock()
     }
 
-    /// When the run began, on the clock of [`now`]; before that, now.
+    /// When the run began, on the clock of [`now`]. The first call sets it.
     pub(super) fn begin(&self) -> u64 {
         *self.begin.get_or_init(now)
     }
@@ -98,30 +98,30 @@ impl LoadRun {
         self.begin.get().is_some()
     }
 
-    /// When the last call is due, since the begin.
+    /// The length of the run, in nanoseconds.
     pub(super) fn length(&self) -> u64 {
         let ends = self.sites.iter().map(|site| site.plan.end());
         ends.max().unwrap_or(0)
     }
 
-    /// The calls of a thread to a site.
+    /// The schedule of one thread's calls to an endpoint.
     pub(super) fn schedule(&self, thread: usize, site: usize) -> Schedule<'_> {
         let of = |number| u64::try_from(number).unwrap_or(u64::MAX);
         self.site(site).plan.schedule(of(thread), of(self.threads))
     }
 
-    /// The number, among those of all threads, of a thread's next call.
+    /// The number of a thread's next call, which is unique across threads.
     pub(super) fn number(&self, taken: u64, thread: usize) -> u64 {
         let of = |number| u64::try_from(number).unwrap_or(u64::MAX);
         taken * of(self.threads) + of(thread)
     }
 
-    /// A thread's part of so many connections.
+    /// A thread's share of `lines` connections.
     pub(super) fn share(&self, lines: usize, thread: usize) -> usize {
         lines / self.threads + usize::from(thread < lines % self.threads)
     }
 
-    /// What has happened since the last look.
+    /// Takes the statistics collected since the previous call.
     pub(super) fn look(&self) -> Recent {
         let mut recent = Recent::default();
         for tally in &self.tallies {
@@ -130,7 +130,7 @@ impl LoadRun {
         recent
     }
 
-    /// All that is known of a site.
+    /// An endpoint's statistics, summed over all threads.
     pub(super) fn total(&self, site: usize) -> LoadTally {
         let mut total = LoadTally::new(self.site(site).plan.slices().count());
         for thread in 0..self.threads {
@@ -145,7 +145,8 @@ impl LoadRun {
         allow_files(u64::try_from(lines.sum::<usize>()).unwrap_or(u64::MAX));
         let hand = |thread: usize| {
             let run = Arc::clone(self);
-            // Made here: a thread that ends before all are ready would leave the others waiting.
+            // Build the runtime here: a thread that failed before the barrier would block the
+            // others.
             let runtime = Builder::new_current_thread().enable_all().build()?;
             let ended = CancellationToken::new();
             let guard = ended.clone().drop_guard();
@@ -160,7 +161,7 @@ impl LoadRun {
         (0..self.threads).map(hand).collect()
     }
 
-    /// A thread's work. Returns which part of its time it was busy.
+    /// A thread's body. Returns the fraction of the time for which it was busy.
     fn work(self: &Arc<Self>, thread: usize, runtime: &Runtime) -> io::Result<f64> {
         runtime.block_on(async {
             let sites = 0..self.sites.len();
@@ -170,7 +171,7 @@ impl LoadRun {
                 let open = crew.prepare().await;
                 ready.push((crew, open, Timer::new()));
             }
-            // Nothing else has to go on in this thread before all are ready.
+            // Blocking is fine here: this thread has nothing else to do until all are ready.
             self.ready.wait();
             let (begun, busy) = (self.begin(), worked());
             let crews = TaskTracker::new();
@@ -188,7 +189,7 @@ impl LoadRun {
 }
 
 impl Hand {
-    /// Until the thread has done its work.
+    /// Waits until the thread has finished.
     pub(super) async fn ended(&self) {
         self.ended.cancelled().await;
     }
@@ -197,7 +198,7 @@ impl Hand {
         self.ended.is_cancelled()
     }
 
-    /// Which part of its time it was busy.
+    /// Joins the thread, and returns the fraction of the time for which it was busy.
     pub(super) fn busy(self) -> io::Result<f64> {
         let panicked = |_| io::Error::other("a load generator thread exited early");
         self.thread.join().map_err(panicked)?
@@ -213,7 +214,7 @@ fn allow_files(lines: u64) {
             current: Some(files.maximum.map_or(wanted, |maximum| maximum.min(wanted))),
             maximum: files.maximum,
         };
-        // Connections that are not to be had are counted as such.
+        // If this fails, connections that cannot be opened are counted as faults.
         setrlimit(Resource::Nofile, raised).unwrap_or_default();
     }
 }

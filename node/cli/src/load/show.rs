@@ -3,7 +3,7 @@
 use super::compare::{Compared, Significance};
 use super::report::{Figures, LoadReport, Measured, Setup};
 
-/// A time with three digits that count.
+/// Formats a latency with three significant digits.
 pub(crate) fn millis(ms: Option<f64>) -> String {
     match ms {
         None => "-".to_owned(),
@@ -12,7 +12,7 @@ pub(crate) fn millis(ms: Option<f64>) -> String {
     }
 }
 
-/// A number with three digits that count, and all that stand before the point.
+/// Formats a number with three significant digits, but with its whole integer part.
 pub(crate) fn digits(number: f64) -> String {
     let size = number.abs();
     let places = match size {
@@ -46,7 +46,7 @@ fn grouped(digits: &str) -> String {
     grouped
 }
 
-/// The figures of calls that were due at one rate, as a table has them.
+/// The table cells for the calls at one rate.
 pub(crate) fn cells(figures: &Figures) -> [String; 8] {
     [
         count(figures.calls),
@@ -96,7 +96,7 @@ fn how(setup: &Setup) -> Vec<String> {
     parts
 }
 
-/// What was called where.
+/// Describes the endpoint, server, revision and tool.
 pub(crate) fn subject(measured: &Measured) -> String {
     let server = match measured.server.as_str() {
         "" => String::new(),
@@ -108,7 +108,7 @@ pub(crate) fn subject(measured: &Measured) -> String {
     )
 }
 
-/// Whether all is well, in a sentence.
+/// A sentence that says how many calls succeeded and failed.
 pub(crate) fn verdict(measured: &Measured) -> String {
     let total = &measured.total;
     let (calls, right) = (count(total.calls), count(total.right));
@@ -139,7 +139,7 @@ pub(crate) fn figure(compared: &Compared, value: Option<f64>) -> String {
     }
 }
 
-/// How two runs differ in one figure, and how sure that is.
+/// Describes the difference in one metric, with its confidence interval.
 pub(crate) fn difference(compared: &Compared) -> String {
     let signed = |value: f64| {
         let sign = if value > 0.0 { "+" } else { "" };
@@ -165,7 +165,7 @@ pub(crate) fn difference(compared: &Compared) -> String {
     }
 }
 
-/// What two runs were not alike in, so that their difference may be from that.
+/// The settings in which two runs differ, which may explain a difference in their results.
 pub(crate) fn unlike(one: &LoadReport, other: &LoadReport) -> Vec<String> {
     let mut unlike = Vec::new();
     let mut compare = |what: &str, one: String, other: String| {

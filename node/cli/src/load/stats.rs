@@ -12,20 +12,20 @@ pub(super) struct SliceTally {
     pub(super) wrong: u64,
     pub(super) lost: u64,
     pub(super) unsent: u64,
-    /// Right answers that came in this slice, whenever their calls were due.
+    /// Successful responses that arrived in this slice, whenever their calls were due.
     pub(super) came: u64,
-    /// From when a call was due; none before the first.
+    /// Latencies, measured from when each call was due. `None` until the first is recorded.
     pub(super) times: Option<Box<Times>>,
 }
 
-/// How often something went wrong, and what a server said of it first.
+/// How often a fault occurred, and the server's first error message for it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Met {
     pub(super) calls: u64,
     pub(super) words: Option<String>,
 }
 
-/// What has happened since somebody last looked.
+/// The statistics since the last progress report.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Recent {
     pub(super) right: u64,
@@ -40,16 +40,16 @@ pub(super) struct LoadTally {
     pub(super) faults: BTreeMap<CallFault, Met>,
     /// How late the generator itself was with each call.
     pub(super) behind: Times,
-    /// Bytes of all messages that answered.
+    /// The total size of all successful response messages.
     pub(super) bytes: u64,
-    /// Messages that came before answers, in streams.
+    /// The number of messages that preceded responses in streams.
     pub(super) before: u64,
     /// The most connections that were open at once.
     pub(super) lines: usize,
     recent: Recent,
 }
 
-/// What a good answer weighed.
+/// A successful response's size, and the number of messages that preceded it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Weight {
     pub(super) bytes: usize,
@@ -64,8 +64,8 @@ impl LoadTally {
         }
     }
 
-    /// A good answer, in microseconds from when the call was due. `came`: in which slice, if the
-    /// run was still on.
+    /// Records a successful response, `us` microseconds after the call was due. `came` is the slice
+    /// in which it arrived, or `None` if that was outside all slices.
     pub(super) fn right(&mut self, slice: usize, us: u64, came: Option<usize>, weight: Weight) {
         if let Some(slice) = self.slices.get_mut(slice) {
             slice.right += 1;
@@ -80,7 +80,8 @@ impl LoadTally {
         self.before += weight.before;
     }
 
-    /// No good answer, so many microseconds after the call was due. `words`: what the server says.
+    /// Records a failure, `us` microseconds after the call was due. `words` gives the server's
+    /// message.
     pub(super) fn failed(
         &mut self,
         slice: usize,
@@ -94,7 +95,7 @@ impl LoadTally {
                 FaultKind::Lost => slice.lost += 1,
                 FaultKind::Unsent => slice.unsent += 1,
             }
-            // Leaving out those that took longest would make the others look good.
+            // Omitting the slowest calls would make the latencies look better than they are.
             if fault.is_slow() {
                 slice.times.get_or_insert_default().record(us);
             }
@@ -107,7 +108,7 @@ impl LoadTally {
         met.calls += 1;
     }
 
-    /// Adds what has happened since the last look to `all`, and begins anew.
+    /// Moves the statistics collected since the previous call into `all`.
     pub(super) fn look(&mut self, all: &mut Recent) {
         all.right += self.recent.right;
         all.failed += self.recent.failed;

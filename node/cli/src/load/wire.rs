@@ -11,57 +11,57 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::fault::CallFault;
 use crate::client::AdminSocket;
 
-/// Headers of one answer.
+/// The most headers in one response.
 const HEADERS_MAX: usize = 100;
-/// Bytes of an answer's head, of a chunk's first line, and of a trailer.
+/// The size limit of a response's headers, of a chunk's size line, and of a trailer.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// Bytes that are read at once, about.
+/// The approximate size of one read.
 const READ_BYTES: usize = 8 << 10;
-/// How the type of a stream of events begins.
+/// The `Content-Type` prefix of an event stream.
 const EVENTS: &[u8] = b"text/event-stream";
 
-/// A connection that HTTP is spoken on.
+/// An HTTP/1.1 client connection.
 pub(super) struct LoadSocket {
     stream: Box<dyn AdminSocket>,
-    /// What has come and was not read yet.
+    /// Bytes that were received but not yet parsed.
     buffer: BytesMut,
     body: BodyPosition,
-    /// The server ends the connection after this answer.
+    /// The server closes the connection after this response.
     closes: bool,
 }
 
-/// Where in an answer's body the next byte stands.
+/// The parser's state within a response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BodyPosition {
-    /// In a chunk that goes on for so long.
+    /// In a chunk, with this many bytes left.
     Chunk(u64),
-    /// Before the length of a chunk.
+    /// Before a chunk's size line.
     ChunkHead,
-    /// Behind it.
+    /// After the end of the body.
     Done,
-    /// In a body of which so much is left.
+    /// In a body of known length, with this many bytes left.
     Length(u64),
-    /// In one that ends with the connection.
+    /// In a body that ends when the connection closes.
     ToEnd,
-    /// Behind the last chunk.
+    /// After the last chunk.
     Trailer,
 }
 
-/// What an answer says before its body.
+/// A response's status and relevant headers.
 #[derive(Clone, Debug)]
 pub(super) struct ResponseHead {
     pub(super) status: StatusCode,
     pub(super) is_events: bool,
-    /// The session that the server has begun.
+    /// The session ID that the server assigned.
     pub(super) session: Option<HeaderValue>,
 }
 
-/// Why a request did not go out.
+/// How much of a request was written before sending failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unsent {
-    /// Not a byte of it was taken.
+    /// No byte was written.
     Whole,
-    /// Some of it was.
+    /// Some bytes were written.
     Part,
 }
 
@@ -75,13 +75,13 @@ impl LoadSocket {
         }
     }
 
-    /// Whether the last answer was read to its end.
+    /// Whether the last response was read to its end.
     pub(super) fn is_settled(&self) -> bool {
         self.body == BodyPosition::Done
     }
 
-    /// Whether another request can be sent. A server that has hung up is noticed here without
-    /// asking the kernel: the runtime knows already whether there is anything to read.
+    /// Whether another request can be sent. A closed connection is detected without a system call,
+    /// because the runtime already knows whether the socket is readable.
     pub(super) fn is_open(&mut self) -> bool {
         let is_free = self.is_settled() && !self.closes && self.buffer.is_empty();
         is_free
@@ -101,11 +101,11 @@ impl LoadSocket {
         self.stream.flush().await.map_err(|_closed| Unsent::Part)
     }
 
-    /// Reads up to the body of the next answer.
+    /// Reads the status line and headers of the next response.
     pub(super) async fn head(&mut self) -> Result<ResponseHead, CallFault> {
         loop {
             match self.parse_head()? {
-                // `100 Continue` and its kind.
+                // Skip interim responses such as `100 Continue`.
                 Some(head) if head.status.is_informational() => {}
                 Some(head) => return Ok(head),
                 None => self.fill().await?,
@@ -142,7 +142,7 @@ impl LoadSocket {
             if is("content-length") {
                 let length = std::str::from_utf8(value).ok();
                 let length = length.and_then(|text| text.trim().parse().ok());
-                // Chunks count more, wherever they stand (RFC 9112, section 6.3).
+                // Chunked encoding takes precedence, in any header order (RFC 9112, section 6.3).
                 if body != BodyPosition::ChunkHead {
                     body = BodyPosition::Length(length.ok_or(CallFault::Unreadable)?);
                 }
@@ -169,7 +169,7 @@ impl LoadSocket {
         Ok(Some(head))
     }
 
-    /// Adds what has come of the body to `to`, or waits for it. False: there is no more.
+    /// Appends the next part of the body to `to`, waiting if necessary. Returns false at its end.
     pub(super) async fn more(&mut self, to: &mut Vec<u8>) -> Result<bool, CallFault> {
         loop {
             match self.body {
@@ -219,7 +219,7 @@ impl LoadSocket {
         }
     }
 
-    /// Moves at most so many bytes from the buffer to `to`, and at least one.
+    /// Moves between one and `most` bytes from the buffer to `to`.
     async fn take(&mut self, most: u64, to: &mut Vec<u8>) -> Result<u64, CallFault> {
         if self.buffer.is_empty() {
             self.fill().await?;
@@ -231,7 +231,7 @@ impl LoadSocket {
         Ok(u64::try_from(taken).unwrap_or(0))
     }
 
-    /// Passes over the rest of a line, and says how long it was.
+    /// Skips the rest of a line, and returns its length.
     async fn line(&mut self) -> Result<usize, CallFault> {
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
@@ -244,7 +244,7 @@ impl LoadSocket {
         }
     }
 
-    /// Reads more of something that is not whole.
+    /// Reads more input, which the response still needs; a closed connection is an error.
     async fn fill(&mut self) -> Result<(), CallFault> {
         if self.buffer.len() > HEAD_BYTES_MAX {
             return Err(CallFault::TooLarge);
@@ -266,8 +266,8 @@ impl LoadSocket {
 mod tests {
     use super::*;
 
-    /// What is read of an answer that comes in pieces of so many bytes, and whether the connection
-    /// can be used again.
+    /// Reads a response that arrives in pieces of `piece` bytes. Also returns whether the
+    /// connection can be reused.
     async fn read(answer: &str, piece: usize) -> (Result<(u16, String), CallFault>, bool) {
         let (near, mut far) = tokio::io::duplex(piece);
         let mut wire = LoadSocket::new(Box::new(near));

@@ -29,9 +29,9 @@ use super::stats::Weight;
 const WAITING_MAX: usize = 1 << 20;
 /// Connections that are opened at once before the run: servers have short queues for new ones.
 const OPENING_MAX: usize = 16;
-/// Before a connection is tried again that was not taken.
+/// The delay before retrying a failed connection attempt.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
-/// For the rest of a stream behind its answer.
+/// The timeout for reading the rest of a stream after its response.
 const SETTLE_WITHIN: Duration = Duration::from_secs(1);
 /// Connections that a call is tried on, if the server closes them before a byte was sent.
 const TRIES: usize = 3;
@@ -48,16 +48,16 @@ pub(super) struct Crew {
 struct DueQueue {
     due: VecDeque<DueCall>,
     lines: usize,
-    /// Of these, how many wait for a call, and how many have no connection yet.
+    /// Of the `lines` connections, how many wait for a call, and how many are still connecting.
     idle: usize,
     opening: usize,
-    /// Calls that were taken, where they wait for one another.
+    /// The number of calls started so far, in a closed loop.
     taken: u64,
     /// No more calls will be due.
     closed: bool,
 }
 
-/// A connection and its session, each if there is one.
+/// A connection and its session. Either may be missing.
 #[derive(Default)]
 pub(super) struct OpenConnection {
     line: Option<LoadConnection>,
@@ -79,7 +79,7 @@ impl Crew {
         self.run.site(self.site)
     }
 
-    /// Opens the connections that the run begins with. Those that fail are tried again in it.
+    /// Opens the initial connections. Failed ones are retried during the run.
     pub(super) async fn prepare(&self) -> Vec<OpenConnection> {
         let lines = self.run.share(self.site().lines_at_first, self.thread);
         let opened = stream::iter(0..lines).map(|_| async {
@@ -118,7 +118,7 @@ impl Crew {
         released
     }
 
-    /// Lets each call go when it is due.
+    /// Queues each call when it is due.
     async fn release(self: &Arc<Self>, timer: &Timer, lines: &TaskTracker) -> io::Result<()> {
         for due in self.run.schedule(self.thread, self.site) {
             let at = self.run.begin() + due.at;
@@ -138,7 +138,7 @@ impl Crew {
         Ok(())
     }
 
-    /// Puts a call into the queue. Whether another connection is to be opened for it.
+    /// Queues a call, and returns whether another connection should be opened for it.
     fn offer(&self, due: DueCall) -> bool {
         let mut queue = self.queue.lock();
         if queue.due.len() >= WAITING_MAX {
@@ -149,7 +149,7 @@ impl Crew {
         queue.due.push_back(due);
         if queue.idle > 0 {
             queue.idle -= 1;
-            // The one that became idle last.
+            // Wake the connection that became idle last.
             self.wake.notify_last();
             return false;
         }
@@ -198,7 +198,7 @@ impl Crew {
         }
     }
 
-    /// The next call that is due, once it is.
+    /// Waits for the next due call. `None` when the run is over.
     async fn next(&self) -> Option<DueCall> {
         if self.site().plan.calls().is_none() {
             return self.next_at_once().await;
@@ -218,7 +218,7 @@ impl Crew {
         }
     }
 
-    /// The call that has waited longest, but none that has waited for too long.
+    /// Takes the call that has waited longest. Calls past the timeout are counted as unsent.
     fn take(&self) -> Option<DueCall> {
         loop {
             let due = self.queue.lock().due.pop_front()?;
@@ -230,7 +230,7 @@ impl Crew {
         }
     }
 
-    /// Where calls wait for one another, the next is due as soon as the connection is free.
+    /// In a closed loop, the next call is due as soon as the connection is free.
     async fn next_at_once(&self) -> Option<DueCall> {
         loop {
             if self.run.stop.is_cancelled() {
@@ -253,8 +253,8 @@ impl Crew {
         }
     }
 
-    /// Makes one call, on a new connection if there is none; with the answer comes whether it is a
-    /// good one.
+    /// Makes one call, connecting first if necessary. Returns the response's metadata, and whether
+    /// it was successful.
     async fn call(
         &self,
         open: &mut OpenConnection,
@@ -286,7 +286,7 @@ impl Crew {
         Err(CallFault::NoConnection)
     }
 
-    /// Connects before a call needs it. Where that fails, the next call tries again and is told.
+    /// Connects before a call needs it. If that fails, the next call retries and records the fault.
     async fn make_ready(&self, open: &mut OpenConnection) {
         drop(timeout(self.site().within, self.open(open)).await);
         if self.site().kept == ConnectionReuse::No {
@@ -304,7 +304,7 @@ impl Crew {
         Ok(())
     }
 
-    /// Connects and begins a session, as far as that is not done.
+    /// Connects and starts a session, unless that is already done.
     async fn open(&self, open: &mut OpenConnection) -> Result<(), CallFault> {
         let site = self.site();
         self.connect(open).await?;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::SampleEra;
 
-/// A reply that is held whole, or a stream of events.
+/// A buffered response body, or an event stream.
 pub(super) type SampleBody = Either<Full<Bytes>, UnsyncBoxBody<Bytes, Infallible>>;
 
 /// JSON-RPC codes in use.
@@ -29,12 +29,12 @@ pub(super) mod code {
     pub(in crate::sample) const VERSION_UNSUPPORTED: i64 = -32022;
 }
 
-/// The server as it names itself.
+/// The server's `serverInfo`.
 pub(super) fn server_info() -> Value {
     json!({ "name": "tollbook-sample", "version": env!("CARGO_PKG_VERSION") })
 }
 
-/// A result, with what its era adds.
+/// A JSON-RPC result, with the extra fields of the stateless revision if `era` needs them.
 pub(super) fn result(id: &Value, mut result: Value, era: SampleEra) -> Value {
     if era == SampleEra::Modern
         && let Some(object) = result.as_object_mut()
@@ -52,7 +52,7 @@ pub(super) fn tool_result(id: &Value, text: &str, is_error: bool, era: SampleEra
     result(id, json!({ "content": content, "isError": is_error }), era)
 }
 
-/// An error.
+/// A JSON-RPC error response.
 pub(super) fn error(id: &Value, code: i64, message: &str, data: Option<Value>) -> Value {
     let mut error = json!({ "code": code, "message": message });
     if let (Some(object), Some(data)) = (error.as_object_mut(), data) {
@@ -61,7 +61,7 @@ pub(super) fn error(id: &Value, code: i64, message: &str, data: Option<Value>) -
     json!({ "jsonrpc": "2.0", "id": id, "error": error })
 }
 
-/// A message as a response.
+/// An HTTP response with this JSON message as its body.
 pub(super) fn message(status: StatusCode, message: &Value) -> Response<SampleBody> {
     let mut response = Response::new(Either::Left(Full::new(Bytes::from(message.to_string()))));
     *response.status_mut() = status;
@@ -96,7 +96,7 @@ pub(super) fn events(
             tokio::time::sleep(delay).await;
             let event = match token {
                 Some(token) => progress(&token, step, steps),
-                // Nothing may be sent that was not asked for but a comment.
+                // Without a progress token, only an SSE comment may be sent.
                 None => format!(": step {step} of {steps}\n\n"),
             };
             Some((

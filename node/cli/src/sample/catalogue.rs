@@ -14,7 +14,6 @@ pub(super) struct Catalogue {
     unknown: AtomicU64,
 }
 
-/// One tool.
 #[derive(Debug)]
 pub(super) struct SampleTool {
     pub(super) behaviour: Behaviour,
@@ -24,18 +23,18 @@ pub(super) struct SampleTool {
     calls: AtomicU64,
 }
 
-/// What a tool does beside answering.
+/// How a tool responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behaviour {
-    /// Answers at once.
+    /// Responds immediately.
     Answer,
-    /// Closes the connection instead.
+    /// Closes the connection without responding.
     Crash,
-    /// Answers with `isError`.
+    /// Responds with `isError`.
     Fail,
-    /// Answers late or never.
+    /// Responds late or never.
     Hang,
-    /// Answers by a stream of events.
+    /// Responds with an event stream.
     Stream,
 }
 
@@ -131,7 +130,7 @@ impl SampleTool {
         self.calls.load(Ordering::Relaxed)
     }
 
-    /// What is wrong with the arguments by the tool's own schema.
+    /// Validates the arguments against the tool's schema, and describes the first violation.
     pub(super) fn complaint(&self, arguments: &Map<String, Value>) -> Option<String> {
         let required = self.schema.get("required").and_then(Value::as_array);
         for name in required.into_iter().flatten().filter_map(Value::as_str) {
@@ -154,7 +153,7 @@ impl SampleTool {
         })
     }
 
-    /// The tool's answer: its text with each `{argument}` filled in.
+    /// The tool's response text, with each `{argument}` filled in.
     pub(crate) fn answer(&self, arguments: &Map<String, Value>) -> String {
         let mut answer = String::with_capacity(self.reply.len());
         let mut parts = self.reply.split('{');
@@ -176,7 +175,7 @@ impl SampleTool {
     }
 }
 
-/// An argument's value, or what the tool takes when it is left out.
+/// A numeric argument's value, or `default`.
 pub(super) fn number_or(arguments: &Map<String, Value>, name: &str, default: u64) -> u64 {
     arguments
         .get(name)

@@ -38,16 +38,16 @@ use self::answers::{SampleBody, code};
 use self::catalogue::Catalogue;
 use self::sessions::SampleSessions;
 
-/// Bytes of one request.
+/// The size limit of a request body.
 const BODY_BYTES_MAX: usize = 4 << 20;
-/// Clients at once.
+/// The most concurrent connections.
 const CONNECTIONS_MAX: usize = 8192;
-/// For a request's head, and for the next one to begin.
+/// The timeout for a request's headers, including the idle time before it.
 const HEAD_WAIT: Duration = Duration::from_secs(30);
-/// A legacy client's session.
+/// The session header of the session-based revisions.
 const SESSION_ID: &str = "mcp-session-id";
 
-/// Which rules a request is under.
+/// The family of MCP revisions that a request uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SampleEra {
     /// Handshake and session.
@@ -75,7 +75,7 @@ struct SampleShared {
     catalogue: Catalogue,
     sessions: SampleSessions,
     stop: CancellationToken,
-    /// A page in a browser on this machine may not reach in by a name of its own.
+    /// Require a loopback `Host`, which stops DNS rebinding from a browser on this machine.
     loopback_only: bool,
 }
 
@@ -90,7 +90,7 @@ impl Sample {
         Self::start_with(listener, tasks, |_| true)
     }
 
-    /// The same with the tool definitions that `keep` chooses, and may change.
+    /// Like [`Self::start`], with the tool definitions that `keep` selects and may change.
     pub fn start_with(
         listener: TcpListener,
         tasks: &TaskTracker,
@@ -108,7 +108,7 @@ impl Sample {
         Ok(Self { address, shared })
     }
 
-    /// Where it listens.
+    /// The listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -118,17 +118,17 @@ impl Sample {
         format!("http://{}/mcp", self.address)
     }
 
-    /// How many calls of this tool have come in, answered or not.
+    /// How many calls of this tool were received, with or without a response.
     pub fn calls(&self, tool: &str) -> u64 {
         self.shared.catalogue.calls(tool)
     }
 
-    /// How many calls have come in, of unknown tools too.
+    /// How many calls were received, including those of unknown tools.
     pub fn total(&self) -> u64 {
         self.shared.catalogue.total()
     }
 
-    /// Accepts no more, ends hanging calls, and lets the others finish. Safe to call twice.
+    /// Stops accepting connections, ends hanging calls, and lets the others finish. Idempotent.
     pub fn stop(&self) {
         self.shared.stop.cancel();
     }
@@ -192,7 +192,8 @@ async fn answer(
         ("/mcp", &Method::DELETE) if !is_modern(request.headers()) => {
             Ok(end_session(&shared, request.headers()))
         }
-        // A GET stream is optional in the old era, and there is none in the new one.
+        // A GET stream is optional in the session-based revisions, and absent from the stateless
+        // one.
         ("/mcp", _) => {
             let mut response = answers::empty(StatusCode::METHOD_NOT_ALLOWED);
             response
@@ -250,7 +251,7 @@ fn is_json(value: &HeaderValue) -> bool {
     kind.trim().eq_ignore_ascii_case("application/json")
 }
 
-/// Whether Host and Origin name this machine, as far as they must.
+/// Whether `Origin`, if present, is a loopback name, and with `loopback_only` `Host` too.
 fn is_near(headers: &HeaderMap, loopback_only: bool) -> bool {
     let is_loopback = |host: &str| {
         let name = host.rsplit_once(':').map_or(host, |(name, port)| {

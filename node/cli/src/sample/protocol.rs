@@ -14,12 +14,12 @@ pub(super) const MODERN: &str = "2026-07-28";
 pub(super) const VERSION: &str = "mcp-protocol-version";
 const META_VERSION: &str = "io.modelcontextprotocol/protocolVersion";
 const META_CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
-/// How long a client may keep the list of tools: it never changes.
+/// How long a client may cache the tool list, which never changes.
 const LIST_TTL_MS: u64 = 300_000;
 /// Messages of one batch.
 const BATCH_MAX: usize = 64;
 
-/// One message, taken apart.
+/// A parsed JSON-RPC request.
 #[derive(Debug)]
 struct SampleMessage {
     id: Value,
@@ -27,23 +27,23 @@ struct SampleMessage {
     params: Map<String, Value>,
 }
 
-/// What a body holds.
+/// The kind of message in a request body.
 enum BodyKind {
-    /// Asks for an answer.
+    /// A request, which needs a response.
     Request(SampleMessage),
-    /// A notification, or the answer to a request that this server never makes.
+    /// A notification, or a response to a request that this server never makes.
     Silent(Map<String, Value>),
-    /// Neither.
+    /// Not a valid JSON-RPC message.
     Invalid,
 }
 
-/// What a request came to.
+/// The result of handling a request.
 enum SampleResult {
-    /// The connection is closed.
+    /// Close the connection without a response.
     Crash,
-    /// An answer.
+    /// A single response.
     Reply(Value),
-    /// An answer after so many steps.
+    /// A response after `steps` progress events.
     Stream {
         steps: u64,
         delay: Duration,
@@ -68,7 +68,7 @@ impl LegacyVersion {
     }
 }
 
-/// Answers one POST.
+/// Handles one POST.
 pub(crate) async fn answer(
     shared: &SampleShared,
     headers: &HeaderMap,
@@ -280,7 +280,8 @@ async fn modern(
     respond(request(shared, message, SampleEra::Modern).await, headers)
 }
 
-/// What is wrong with a modern request's `_meta` or mirrored headers.
+/// Validates a stateless request's `_meta` and mirrored headers. Returns the error's code, message
+/// and data.
 fn objection(headers: &HeaderMap, message: &SampleMessage) -> Option<(i64, String, Option<Value>)> {
     let params = |text: &str| Some((code::INVALID_PARAMS, text.to_owned(), None));
     let Some(version) = message.meta(META_VERSION).and_then(Value::as_str) else {
@@ -425,7 +426,7 @@ fn respond(done: SampleResult, headers: &HeaderMap) -> Result<Response<SampleBod
             token,
             last,
         } if takes_events(headers) => Ok(answers::events(steps, delay, token, &last)),
-        // A client that takes no stream gets no progress.
+        // A client that does not accept event streams gets no progress.
         SampleResult::Stream { last, .. } => Ok(answers::message(StatusCode::OK, &last)),
     }
 }

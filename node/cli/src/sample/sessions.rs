@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::LegacyVersion;
 
-/// Sessions at once. Beyond it the oldest ends: many clients never end theirs.
+/// The most open sessions. Beyond this the oldest is evicted, since many clients never end theirs.
 const SESSIONS_MAX: usize = 65_536;
 
 #[derive(Debug, Default)]
@@ -39,9 +39,9 @@ impl SampleSessions {
         self.lock().versions.get(id).copied()
     }
 
-    /// Whether there was one.
+    /// Ends a session, and returns whether it existed.
     pub(super) fn end(&self, id: &Uuid) -> bool {
-        // Its place in the order stays until its turn comes.
+        // Its ID stays in `order` until it is evicted.
         self.lock().versions.remove(id).is_some()
     }
 

@@ -78,7 +78,7 @@ impl Client {
         whole(reply.expect("a reply")).await
     }
 
-    /// A modern call with all that it needs.
+    /// Makes a stateless call with all required headers and metadata.
     async fn call(&self, tool: &str, arguments: Value) -> Value {
         let body = modern(
             "tools/call",

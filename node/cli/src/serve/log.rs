@@ -127,7 +127,7 @@ fn without_openraft(filter: &str) -> String {
     parts.join(",")
 }
 
-/// `tollbook_node` is the name by which settings may know what stands in four crates.
+/// Expands the filter target `tollbook_node` to the four crates that implement a node.
 fn by_crate(filter: &str) -> String {
     const CRATES: [&str; 4] = [
         "tollbook::",

@@ -14,7 +14,7 @@ use tracing_subscriber::layer::Context;
 
 /// How often the summaries are written, and the counts start again.
 const WINDOW: Duration = Duration::from_mins(1);
-/// Different lines from one place in the code that are written in one window.
+/// The most distinct lines from one call site that are written in one window.
 const VARIANTS_MAX: usize = 20;
 
 /// A layer that lets a line through once in each window. Clones share their counts.

@@ -1,4 +1,4 @@
-//! Tells systemd how the node is doing. Without systemd all of this does nothing.
+//! Reports the node's status to systemd. Does nothing without systemd.
 
 use std::time::Duration;
 

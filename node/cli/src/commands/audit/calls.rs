@@ -121,12 +121,12 @@ pub(super) fn run(args: CallsArgs, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Says if other users have had a name. A stream of records has no place for that note, so this
-/// asks with a search that matches no call.
+/// Prints a note if other users have had this name. The record stream cannot carry that note, so
+/// this runs a call search that matches nothing.
 pub(super) fn note_other_holders(client: &AdminClient, user: String) {
     let mut query = CallQuery::default();
     (query.filter.user, query.filter.until_index) = (Some(user), Some(0));
-    // The request for the records reports any failure.
+    // Errors are ignored here; the following request for the records reports them.
     drop(client.post_lines(&["audit", "calls"], &query, |line| {
         if let Ok(CallLine::End(end)) = serde_json::from_slice(line)
             && let Some(text) = end.note
@@ -150,7 +150,7 @@ fn argument(text: &str) -> Result<ArgumentFilter, Failure> {
     })
 }
 
-/// Says what the result leaves out, and why it is empty.
+/// Prints notes on calls that were not searched, and on why the result is empty.
 fn explain(query: &CallQuery, end: &SearchEnd) {
     if end.not_compared > 0 {
         let calls = match end.not_compared {

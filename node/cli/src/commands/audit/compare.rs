@@ -14,7 +14,7 @@ use tollbook_export::compare::{CopyComparison, CopyReport, RecordSet};
 
 use crate::commands::{Exit, Failure, Output, note, out, warn};
 
-/// Runs of records that the table names.
+/// The most record ranges that the table lists.
 const RANGES_SHOWN: usize = 20;
 
 #[derive(Args, Debug)]

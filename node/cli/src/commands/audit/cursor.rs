@@ -74,7 +74,7 @@ impl CursorFile {
                 index - 1
             ));
         }
-        // Of one width, so that it covers whatever the file had.
+        // Padded to a fixed width, so that it overwrites all of the previous content.
         let text = format!("{:<CURSOR_BYTES$}\n", format!("{} {}", index + 1, self.log));
         let written = self.file.write_all_at(text.as_bytes(), 0);
         written.map_err(|source| Failure::Write {
@@ -84,7 +84,7 @@ impl CursorFile {
     }
 }
 
-/// The next record that a file names, if it belongs to the log with this ID and size.
+/// Parses the next record's index from a cursor file, and checks it against this log ID and size.
 fn position(text: &str, log: &str, size: u64) -> Result<Option<u64>, &'static str> {
     let mut words = text.trim_start_matches('\u{feff}').split_whitespace();
     let Some(index) = words.next() else {

@@ -83,7 +83,8 @@ struct OfGrant {
     grant: String,
 }
 
-/// A call that has just ended is signed within a second.
+/// Proves a record, and retries briefly because a call that has just ended is signed within a
+/// second.
 fn prove_soon(log: &Path, wanted: &RecordToProve) -> Result<Proof, ProveError> {
     for _ in 0..4 {
         match dir::prove(log, wanted) {

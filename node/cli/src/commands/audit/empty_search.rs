@@ -1,4 +1,4 @@
-//! Says why a search found nothing, so that a mistyped filter does not pass for "no such calls".
+//! Explains an empty search result, so that a mistyped filter is not mistaken for "no such calls".
 
 use tollbook_audit::Micros;
 use tollbook_audit::read::RecordKind;
@@ -57,7 +57,7 @@ pub(super) fn explain(client: &AdminClient, query: &[(&str, String)]) {
     ));
 }
 
-/// These fields of all that a route lists. None if the node does not answer.
+/// The values of these fields in every object that a route lists. `None` if the request fails.
 fn listed(client: &AdminClient, route: &str, fields: &[&str]) -> Option<Vec<String>> {
     let all: Vec<serde_json::Value> = client.get(&[route]).ok()?;
     let values = all

@@ -116,7 +116,8 @@ impl HistoryArgs {
 type RecordSink<'a> = &'a mut dyn FnMut(u64, &[u8]) -> Result<(), Failure>;
 
 impl HistorySource {
-    /// Gives `each` at least the records of these kinds from that time on.
+    /// Passes to `each` at least the records of these kinds from `since` on. It may pass others
+    /// too.
     fn read(
         &self,
         kinds: &[RecordKind],
@@ -133,7 +134,7 @@ impl HistorySource {
         }
     }
 
-    /// Says which changes from that time on cannot be listed.
+    /// A note on the changes from `since` on that cannot be listed, if there are any.
     fn left_out(&self, since: Micros) -> Result<Option<&'static str>, Failure> {
         let mut text = None;
         let mut first = |_: u64, record: &[u8]| -> Result<(), Failure> {
@@ -165,7 +166,7 @@ impl HistorySource {
                 Err(Failure::Closed)
             });
             first.or_else(|error| matches!(error, Failure::Closed).then_some(()).ok_or(error))?;
-            // With a quorum, this is no older than the record of the reading above.
+            // With a quorum, the newest record is no older than the one that logged the read above.
             from_node(client, &[("last", "1".to_owned())], &mut |_, record| {
                 history.ends_with(record);
                 Ok(())
@@ -190,7 +191,8 @@ fn before_first(first: &[u8], since: Micros) -> Option<&'static str> {
     )
 }
 
-/// The node puts `index` before the other fields of each record, except of a seal.
+/// Streams records from a node. The node adds `index` as the first field of each record except a
+/// `seal`; this splits it off again.
 fn from_node(
     client: &AdminClient,
     query: &[(&str, String)],
@@ -420,8 +422,8 @@ pub(super) fn access(args: AccessArgs, output: Output) -> Result<Exit, Failure> 
     out::verdict(exit, printed)
 }
 
-/// The time that stands for "now" on a node whose log ends at `end`. A node that is cut off from
-/// its cluster gets a later time, so that the answer says what it cannot know.
+/// The time to use as "now" on a node whose log ends at `end`. For a node that is cut off from its
+/// cluster this is the wall clock, so that the output reports that later changes are unknown.
 const fn present(end: Micros, now: Micros) -> Micros {
     if now.0.saturating_sub(end.0) > CLOCK_SKEW_US_MAX {
         now

@@ -79,7 +79,7 @@ pub(super) fn check(
     shown(dir::check_proof(proof, trust, known.as_deref()))
 }
 
-/// The record on stdout, what is to be said of it on stderr.
+/// Prints the proven record to stdout, and the result of the check to stderr.
 pub(super) fn shown(shown: Result<CheckedProof, CheckError>) -> Result<Exit, Failure> {
     let shown = shown.map_err(|error| {
         let exit = if error.is_verdict() {

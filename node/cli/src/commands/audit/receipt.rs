@@ -20,7 +20,7 @@ use crate::commands::{Exit, Failure, Output, out};
 
 /// The largest message that a gateway can be configured to accept.
 const MESSAGE_BYTES_MAX: u64 = 1 << 30;
-/// A saved stream can be long.
+/// Large, because the file may be a saved event stream.
 const RECEIPT_FILE_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Args, Debug)]
@@ -148,7 +148,7 @@ fn read_receipt(path: &Path) -> Result<SelfSigned<ReceiptClaims>, ReceiptError> 
     verify_self_signed(token, RECEIPT_TYPE).ok_or(ReceiptError::Signature)
 }
 
-/// Compares a saved message with its digest. Returns what to print about it.
+/// Compares a saved message with its digest, and returns the text to print.
 fn check_message(
     path: Option<&Path>,
     what: &'static str,
@@ -209,7 +209,7 @@ fn records(
         if record.is_null() {
             return Err(ReceiptError::NotCovered(index));
         }
-        // The intent names the key, which is what makes the signature count.
+        // The receipt is self-signed, so it counts only if the intent names its key.
         let is_by_its_key = kind == "outcome" || has("receipt_key", &receipt.key_id);
         if !(has("k", kind) && has("call", &claims.call) && is_by_its_key) {
             return Err(ReceiptError::Record(index));

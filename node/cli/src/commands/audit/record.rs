@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use jiff::Timestamp;
 use serde::Deserialize;
 
-/// What is shown of a record. Whatever else it holds, `--output jsonl` has.
+/// The record fields that the table shows. `--output jsonl` prints all fields.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ShownRecord<'r> {
@@ -47,10 +47,10 @@ fn columns(index: &str, time: &str, kind: &str, details: &str) -> String {
     line.trim_end().to_owned()
 }
 
-/// Index, time, kind, and what tells this record from others of its kind.
+/// Formats the index, time, kind and distinguishing fields of a record.
 pub(super) fn row(line: &[u8]) -> String {
     let Ok(record) = serde_json::from_slice::<ShownRecord<'_>>(line) else {
-        // A newer node's record: shown as it is rather than not at all.
+        // Possibly from a newer node. Print it verbatim rather than drop it.
         return String::from_utf8_lossy(line).into_owned();
     };
     let micros = i64::try_from(record.t).unwrap_or(i64::MAX);
@@ -61,7 +61,7 @@ pub(super) fn row(line: &[u8]) -> String {
         .zip(record.shown)
         .map(|(offered, shown)| format!("{shown}/{offered}"));
     let count = record.count.map(|count| format!("×{count}"));
-    // Tools before methods: what `tools/call` calls is the news.
+    // Prefer the tool's name, which says more than the method `tools/call`.
     let what = record.tool.as_ref().or(record.method.as_ref());
     let words = [
         record.call.as_deref(),

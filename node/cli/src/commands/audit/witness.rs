@@ -35,10 +35,10 @@ pub(in crate::commands) struct WitnessArgs {
 /// Why a witness that was asked did not sign.
 #[derive(Debug, Error)]
 pub(super) enum Unsigned {
-    /// It does not sign.
+    /// The witness did not accept the checkpoint.
     #[error(transparent)]
     Refused(#[from] NotWitnessed),
-    /// No answer.
+    /// The request failed without a response.
     #[error("the request to the witness at {url} failed")]
     Silent { url: Url, source: Box<ClientError> },
 }
@@ -67,7 +67,7 @@ pub(super) fn run(witness: WitnessArgs) -> Result<Exit, Failure> {
         kept,
         tell: note,
     };
-    // Nothing is asked, but files that are wrong are found now and not by others later.
+    // An empty request checks the files now, and not when the first client connects.
     match witness::cosign(&signer, "") {
         Ok(_) | Err(WitnessError::Request(_)) => {}
         Err(error) => return Err(failure(Exit::Usage, error)),
@@ -88,7 +88,8 @@ pub(super) fn run(witness: WitnessArgs) -> Result<Exit, Failure> {
     })
 }
 
-/// Asks a witness to sign the newest checkpoint of the log in `dir`; the note with its line.
+/// Asks a witness to sign the newest checkpoint of the audit log in `dir`. Returns the checkpoint
+/// with the witness's signature line.
 pub(super) fn ask(dir: &Path, witness: &Url) -> Result<String, Unsigned> {
     let (url, mut exchange) = (submission_url(witness.clone()), WitnessExchange::default());
     loop {

@@ -137,7 +137,7 @@ fn is_opencode(path: &Path) -> bool {
     path.ends_with("opencode.json") || path.ends_with("opencode.jsonc")
 }
 
-/// How to read a file without a known name, if it has MCP servers.
+/// The client format for a file without a known name. `None` if the file has no MCP servers.
 fn other_client(path: &Path) -> Option<Client> {
     if !is_yaml(path) && !has_extension(path, &["json", "jsonc", "toml", "code-workspace"]) {
         return None;
@@ -174,7 +174,7 @@ fn guess(path: &Path) -> Client {
     Client::of(path).unwrap_or(usual)
 }
 
-/// A file of unknown origin is read as Cursor's, unless Claude Code's form finds more servers.
+/// A file of unknown origin is read as Cursor's, unless Claude Code's format finds more servers.
 fn by_content(named: Client, text: &str) -> Client {
     let entries = |client| read(client, text, &[]).map_or(0, |it| it.entries().len());
     if named == Client::Cursor && entries(Client::ClaudeCode) > entries(named) {
@@ -231,7 +231,7 @@ fn check(client: Client, path: &Path, gateways: &[&str]) -> Vec<ClientCheckRow> 
         let placed = |error: ReadError| (error.line, error.cause.to_string());
         let file = read(client, &text, gateways).map_err(placed)?;
         found.extend(file.check(context));
-        // Only a known client's settings can be trusted to have no servers.
+        // Having no servers is normal only for a known client's settings file.
         let is_unknown = Client::of(path).is_none() && !is_opencode(path);
         let is_list = locate::is_server_list(path) || (is_unknown && file.entries().is_empty());
         file.unread(is_list).map(placed).map_or(Ok(()), Err)
@@ -251,7 +251,7 @@ fn text_of(path: &Path) -> io::Result<Zeroizing<String>> {
         return Err(io::Error::other("it is not a regular file"));
     }
     let mut bytes = Zeroizing::new(Vec::new());
-    // In UTF-16 a text has up to twice as many bytes. Reading it says if it is too large.
+    // UTF-16 takes up to twice as many bytes. The parser rejects a text that is too large.
     File::open(path)?
         .take(2 * JSON_BYTES_MAX as u64 + 4)
         .read_to_end(&mut bytes)?;
@@ -260,7 +260,7 @@ fn text_of(path: &Path) -> io::Result<Zeroizing<String>> {
     ))
 }
 
-/// Whoever can change the file can make the client run any program.
+/// Reports a file that other users can change, since they could make the client run any command.
 fn writable(path: &Path) -> Option<ClientFinding> {
     const OTHERS: u32 = 0o002;
     const GROUP: u32 = 0o020;

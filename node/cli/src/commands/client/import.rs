@@ -69,7 +69,7 @@ struct ImportRow {
     /// `move` or `list`.
     does: &'static str,
     why: Option<&'static str>,
-    /// Where secrets lie open; never the secrets.
+    /// The locations of plaintext secrets; never their values.
     secrets: Vec<String>,
 }
 
@@ -78,7 +78,7 @@ pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure
     if asked.undo || asked.forget {
         return restore(&found, asked.undo);
     }
-    // Who asks no node is told no less; only entries that lead to the gate are told apart by it.
+    // The report works without a node, which only identifies entries that already use the gateway.
     let client = std::mem::take(&mut asked.node).client();
     let servers = match &client {
         Ok(client) => client.get::<Vec<api::Server>>(&["servers"]),
@@ -97,7 +97,7 @@ pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure
             Ok(true) if exit == Exit::Done => exit = Exit::Negative,
             Ok(_) => {}
             Err(failure) => {
-                // One file that is broken does not hide what the others hold.
+                // Continue, so that one broken file does not hide the findings in the others.
                 failure.report();
                 exit = failure.exit();
             }
@@ -134,7 +134,8 @@ fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Whether a secret lies open in it, and still does.
+/// Reports one file, and imports it if `gate` is given. Returns whether a plaintext secret remains
+/// in it.
 fn one(
     asked: &ImportArgs,
     (kind, path): (Kind, &Path),
@@ -167,7 +168,7 @@ fn one(
     let Some(gate) = gate.filter(|_| import.moves().next().is_some()) else {
         return Ok(lies_open);
     };
-    // A link is refused before the gateway is changed.
+    // A link is rejected before the gateway is changed.
     files::open(path).map_err(|error| failed(Exit::Inconclusive, error))?;
     let mut moved = Vec::new();
     for server in import.moves() {
@@ -227,19 +228,19 @@ fn report(import: &Import<'_>, file: &str, rows: &mut Vec<ImportRow>) {
     }
 }
 
-/// What a server's token file and variable are named after.
+/// The name for a server's token file and environment variable.
 fn token_name<'a>(asked: &'a ImportArgs, server: &'a str) -> &'a str {
     asked.grant.as_deref().unwrap_or(server)
 }
 
-/// The gate that servers go behind.
+/// The gateway into which servers are imported.
 struct ImportTarget {
     client: AdminClient,
     servers: Vec<api::Server>,
 }
 
 impl ImportTarget {
-    /// Puts a server behind the gate, with a grant for its person; the endpoint there.
+    /// Adds a server to the gateway with a grant for the user, and returns its endpoint there.
     fn take(&mut self, asked: &ImportArgs, server: &mut Move) -> Result<String, Failure> {
         let known = |one: &&api::Server| one.url.as_deref().map(bare) == Some(bare(&server.url()));
         let known = self.servers.iter().find(known).cloned();
@@ -251,7 +252,7 @@ impl ImportTarget {
                 return Err(failed(Exit::NotFound, KnownServer { server }));
             }
             Some(known) => {
-                // Others go on by the key that is everybody's.
+                // Add a separate server, so that other users continue to use the shared key.
                 let name = format!("{}-own", known.name);
                 server.rename(name.clone());
                 self.keep_credentials(server, owner)?;
@@ -289,7 +290,7 @@ impl ImportTarget {
         Ok(())
     }
 
-    /// `own`: each person's calls are sent with the person's credentials.
+    /// Registers the server. With `own`, each user's calls are sent with that user's credentials.
     fn add(&mut self, server: &Move, own: bool) -> Result<(), Failure> {
         let whose = |text: String| {
             if own {
@@ -327,7 +328,8 @@ impl ImportTarget {
         Ok(())
     }
 
-    /// A grant for the person, whose token goes to a file that the person alone can read.
+    /// Creates or extends the user's grant, and returns the endpoint. A new token is written to a
+    /// file that only the user can read.
     fn grant(&self, asked: &ImportArgs, server: &str) -> Result<String, Failure> {
         let owner = asked.owner.clone().unwrap_or_default();
         let mut label: String = format!("{owner}-{server}")
@@ -411,7 +413,7 @@ impl ImportTarget {
     }
 }
 
-/// An address without the names of credentials in it, which differ by who has put it there.
+/// A URL without its credential placeholders, whose names depend on the user who added the server.
 fn bare(url: &str) -> String {
     let (mut bare, mut rest) = (String::new(), url);
     while let Some((before, behind)) = rest.split_once('{') {
@@ -421,7 +423,7 @@ fn bare(url: &str) -> String {
     bare + rest
 }
 
-/// Names of the gate, as clients' files have them.
+/// The gateway's host names, as they appear in clients' files.
 fn hosts(servers: &[api::Server]) -> Vec<String> {
     let urls = servers
         .iter()
@@ -434,7 +436,7 @@ fn hosts(servers: &[api::Server]) -> Vec<String> {
     hosts
 }
 
-/// A file that nobody may change.
+/// A file that cannot be parsed or safely rewritten.
 #[derive(Debug, thiserror::Error)]
 #[error("`{}` was not changed", harmless(&path.to_string_lossy()))]
 struct UnusableFile {
@@ -442,7 +444,7 @@ struct UnusableFile {
     source: ReadError,
 }
 
-/// The gate has the server, and its own key for it.
+/// The gateway already has the server, with its own key for it.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the gateway already has the server for `{server}`; pass `--own` to store this user's key as a \

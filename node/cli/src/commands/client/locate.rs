@@ -8,11 +8,11 @@ use tollbook_clients::{Client as Kind, Folders, System};
 use super::{harmless, home};
 use crate::commands::{Failure, note};
 
-/// How far a directory is searched, and which of its directories are not.
+/// The maximum search depth, and the directories that the search skips.
 const DEPTH_MAX: usize = 12;
 const SKIPPED: [&str; 5] = [".git", ".venv", "node_modules", "target", "vendor"];
 
-/// The files that were named, or all at their usual places.
+/// The named files or, if none is named, all files found in the usual locations.
 pub(super) fn found(named: &[PathBuf]) -> Result<Vec<(Kind, PathBuf)>, Failure> {
     if !named.is_empty() {
         let of = |path: &PathBuf| {
@@ -73,7 +73,7 @@ pub(super) fn found(named: &[PathBuf]) -> Result<Vec<(Kind, PathBuf)>, Failure> 
     Ok(found)
 }
 
-/// A file that may be there but cannot be reached counts, so that reading it says why it fails.
+/// Whether the file exists. An inaccessible file counts, so that reading it reports the error.
 fn is_there(kind: Kind, path: &Path) -> bool {
     use std::io::ErrorKind::{NotADirectory, NotFound};
     match std::fs::metadata(path) {
@@ -110,7 +110,7 @@ pub(super) fn below(
             let entry = entry.map_err(failed)?;
             let path = entry.path();
             if !entry.file_type().map_err(failed)?.is_dir() {
-                // Many programs have a `config.toml`.
+                // Many applications have a `config.toml`.
                 let is_other = |kind| {
                     kind == Kind::Codex && path.ends_with("config.toml") && !dir.ends_with(".codex")
                 };

@@ -77,7 +77,7 @@ fn to_yaml(configuration: &Configuration) -> Result<String, Failure> {
 fn write_files(dir: &Path, mut configuration: Configuration, force: bool) -> Result<(), Failure> {
     let mut files = vec![(dir.join(SCHEMA_FILE), schema_text())];
     for (section, name, policy) in configuration.policies_mut() {
-        // The name comes from the node, and must not lead out of the directory.
+        // The name comes from the node, and must not escape the directory.
         let file = format!("{section}/{}.json", name.replace(['/', '\\'], "_"));
         files.push((dir.join(&file), policy.text.take().unwrap_or_default()));
         policy.file = Some(file);

@@ -19,12 +19,12 @@ use crate::commands::{Exit, Failure};
 const BYTES_MAX: usize = 16 << 20;
 /// Entries of all directories together.
 const ENTRIES_MAX: usize = 50_000;
-/// Levels of directories, which also ends a loop of symbolic links.
+/// The maximum directory depth, which also ends a loop of symbolic links.
 const DEPTH_MAX: usize = 16;
-/// Warnings, and errors whose place must be searched for in all documents.
+/// The limit on warnings, and on errors whose location must be searched for in all documents.
 const MESSAGES_MAX: usize = 100;
 
-/// What is wrong with the files, a line for each error.
+/// The errors in the configuration files, one line each.
 #[derive(Debug, thiserror::Error)]
 #[error("the configuration has errors, so nothing was changed\n{}", .0.join("\n"))]
 pub(super) struct ConfigFileErrors(Vec<String>);
@@ -48,7 +48,7 @@ pub(super) struct ConfigFiles {
     policies: BTreeMap<(String, String), PathBuf>,
     bytes: usize,
     errors: Vec<String>,
-    /// Values that are probably not read as they were meant, each with its place.
+    /// Warnings about values that are probably not parsed as intended, each with its location.
     pub(super) warnings: Vec<String>,
 }
 
@@ -119,7 +119,7 @@ impl ConfigFiles {
         }
     }
 
-    /// The node's errors, each with its place in the files.
+    /// Adds a file and line to each of the node's errors.
     pub(super) fn locate(&self, findings: &[Finding]) -> ConfigFileErrors {
         let errors = findings
             .iter()
@@ -131,7 +131,7 @@ impl ConfigFiles {
                 .collect();
             let help = finding.help.iter().map(|help| format!("; {help}"));
             let (message, help) = (&finding.message, help.collect::<String>());
-            // A place inside a policy is given by its line.
+            // For an error inside a policy, show only the policy's name; the line locates it.
             let shown = path.get(..2).filter(|_| finding.line > 0);
             let object = shown.unwrap_or(&path).join(".");
             format!(
@@ -142,7 +142,8 @@ impl ConfigFiles {
         ConfigFileErrors(located.collect())
     }
 
-    /// `policy_line` is not 0 for an error inside a policy's text.
+    /// The `file:line` of a path. `policy_line` is the line within a policy's text, or 0 if the
+    /// error is not inside one.
     fn place_of(&self, path: &[String], policy_line: u64) -> String {
         if let [kind, name, ..] = path
             && policy_line > 0
@@ -159,7 +160,8 @@ impl ConfigFiles {
         best.map_or_else(String::new, |(_, file, line)| place(file, line))
     }
 
-    /// For each document: how much of the path it has, and where.
+    /// For each document: how many parts of the path exist in it, and the file and line of the
+    /// last.
     fn places<'a>(&'a self, path: &'a [String]) -> impl Iterator<Item = (usize, &'a Path, u64)> {
         self.files.iter().flat_map(move |file| {
             let found = file.outlines.iter().map(move |it| it.find(path));

@@ -71,7 +71,7 @@ fn empty_value(path: &[&str], field: &YamlField) -> Option<&'static str> {
         YamlOutline::Fields(fields) => fields.is_empty(),
         YamlOutline::Literal(_) => false,
     };
-    // The provider's `networks` allow more, and the keys under a grant's `servers` are names.
+    // Exempt: the provider's `networks` widen access, and keys under a grant's `servers` are names.
     let is_restriction = RESTRICTIONS.contains(&&*field.name)
         && !matches!(path, ["sso", "provider", ..] | ["grants", _, "servers", ..]);
     if is_empty && is_restriction {
@@ -81,7 +81,7 @@ fn empty_value(path: &[&str], field: &YamlField) -> Option<&'static str> {
         .then_some("this field has no value, so it is ignored; give it a value, or remove it")
 }
 
-/// The message does not repeat the value, which may be a secret.
+/// Warns about an unexpanded variable. The message omits the value, which may be a secret.
 fn variable(path: &[&str], field: &YamlField) -> Option<&'static str> {
     // The node checks these, whether or not they come from a file.
     if matches!(path, ["policies" | "shadows" | "servers", _, _, ..]) {

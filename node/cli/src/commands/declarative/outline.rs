@@ -46,7 +46,7 @@ impl YamlOutline {
         fields.get(fields.binary_search_by_key(&name, |it| &it.name).ok()?)
     }
 
-    /// How much of the path exists, and the line of its last part that does.
+    /// How many parts of the path exist, and the line of the last one that does.
     pub(super) fn find(&self, path: &[String]) -> (usize, u64) {
         let (mut level, mut found) = (self, (0, 0));
         for name in path {

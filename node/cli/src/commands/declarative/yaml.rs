@@ -23,7 +23,7 @@ const NODES_MAX: usize = 1_000_000;
 const EXPANDED_BYTES_MAX: usize = 64 << 20;
 /// Documents in one file.
 const DOCUMENTS_MAX: usize = 50_000;
-/// Mappings and lists inside each other.
+/// The maximum nesting depth of mappings and lists.
 const DEPTH_MAX: usize = 64;
 
 /// An error's line, or 0, and its message.
@@ -37,7 +37,7 @@ pub(super) struct YamlReader {
 }
 
 impl YamlReader {
-    /// The documents of a file, and how they are written.
+    /// Parses the documents of a file, and an outline of each for locating errors.
     pub(super) fn read(
         &self,
         text: &str,

@@ -18,7 +18,7 @@ use tollbook_upstream::clock::Clock;
 use crate::client::AdminClient;
 use crate::commands::Failure;
 
-/// What a running node is asked for: the file's name and the route.
+/// The reports fetched from a running node, as file name and route.
 const REPORTS: [(&str, &str); 5] = [
     ("status.json", "/api/v1/health"),
     ("cluster.json", "/api/v1/cluster"),
@@ -64,7 +64,7 @@ fn json(value: &impl Serialize) -> Result<Vec<u8>, String> {
     serde_json::to_vec_pretty(value).map_err(|error| error.to_string())
 }
 
-/// The log of a node that is not running, if systemd has it.
+/// The process log of a stopped node, from the systemd journal.
 fn journal() -> Result<Vec<u8>, String> {
     let output = Command::new("journalctl")
         .args(["--unit=tollbook", "--lines=2000", "--no-pager", "--quiet"])

@@ -7,15 +7,15 @@ use crate::load::compare::Comparison;
 use crate::load::report::{Figures, LoadReport, Measured};
 use crate::load::{News, show};
 
-/// Lines of news of a run whose reader is no terminal.
+/// The number of progress lines in a run when stderr is not a terminal.
 const NEWS_LINES: f64 = 10.0;
 
-/// What was told of a run so far.
+/// Prints a run's progress, and tracks how much has been printed.
 #[derive(Debug, Default)]
 pub(super) struct Told {
-    /// Tenths of the run that have a line.
+    /// The tenths of the run for which a line has been printed.
     lines: f64,
-    /// A line that the next one takes the place of.
+    /// Whether the terminal shows a line that the next one overwrites.
     is_open: bool,
 }
 
@@ -66,7 +66,8 @@ impl Told {
         }
     }
 
-    /// In a terminal each line takes the last one's place; elsewhere there are ten.
+    /// Prints a progress line. On a terminal it overwrites the last one; otherwise only one is
+    /// printed for each tenth of the run.
     fn goes(&mut self, line: &str, part: f64) {
         if stderr().is_terminal() {
             drop(write!(stderr().lock(), "\r{line}\x1b[K"));

@@ -15,9 +15,9 @@ use crate::commands::Failure;
 use crate::load::BearerHeader;
 use crate::text::shown;
 
-/// Bytes of a request that may be asked for.
+/// The largest value of `--size`.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
-/// Calls a second that may be asked for.
+/// The highest rate, in calls per second.
 const RATE_MAX: f64 = 10_000_000.0;
 
 pub(super) fn argument(
@@ -66,7 +66,7 @@ pub(super) fn read_size(text: &str) -> Result<usize, Failure> {
 }
 
 pub(super) fn read_revision(text: &str) -> Result<Version, Failure> {
-    // Before that, answers came on a stream of their own.
+    // Earlier revisions send responses on a separate stream.
     let known = Version::of(text).filter(|version| *version >= Version::V2025_03_26);
     let wanted = "`2025-03-26`, `2025-06-18`, `2025-11-25` or `2026-07-28`";
     known.ok_or_else(|| argument("--revision", text, wanted))
@@ -93,7 +93,7 @@ pub(super) fn read_token(path: &Path) -> Result<BearerHeader, Failure> {
     let text = read_value(path)?;
     let text = text.strip_prefix("Bearer ").unwrap_or(&text);
     let wanted = "a file that holds the endpoint's token and nothing else";
-    // It opens a node, and no endpoint has any business with it.
+    // Reject an admin token: it controls a node, and must never be sent to an MCP endpoint.
     let is_admin = token::Token::parse_as(TokenClass::Admin, text).is_ok();
     let token = Some(text).filter(|text| !text.is_empty() && !is_admin);
     let token = token.and_then(BearerHeader::new);

@@ -19,12 +19,12 @@ use crate::commands::{Failure, findings, note};
 pub(super) const ALLOW: &str = "allow";
 pub(super) const DENY: &str = "deny";
 pub(super) const MALFORMED: &str = "malformed";
-/// As on the wire.
+/// The same limit as the gateway's for a tool name.
 const TOOL_BYTES_MAX: usize = 1024;
 /// Bytes of a file of calls that cannot be read line by line.
 const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
 
-/// What becomes of one call.
+/// The decision for one call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct CallVerdict {
     pub(super) verdict: &'static str,
@@ -34,12 +34,12 @@ pub(super) struct CallVerdict {
     pub(super) message: Option<String>,
 }
 
-/// Why a text is no call that could be judged.
+/// Why a text is not a call that can be evaluated.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum MalformedCall {
     /// `arguments` is not an object.
     Arguments,
-    /// Not one JSON value that every server reads alike.
+    /// Not valid JSON, or JSON that servers could parse differently.
     Json(ParseError),
     /// No `arguments`, but another field that seems to hold them.
     MisnamedArguments,
@@ -51,7 +51,7 @@ pub(super) enum MalformedCall {
     Utf8,
 }
 
-/// A policy's text, what it means, and what the calls so far have used.
+/// A policy's text and compiled form, with the counters that earlier calls have used.
 pub(super) struct PolicyTrial {
     pub(super) text: String,
     pub(super) policy: Policy,
@@ -60,7 +60,7 @@ pub(super) struct PolicyTrial {
     pub(super) schemas: BTreeMap<String, Schema>,
 }
 
-/// A call that can be judged.
+/// A well-formed call that can be evaluated.
 #[derive(Debug)]
 pub(super) struct TrialCall {
     json: Json,
@@ -76,7 +76,7 @@ impl PolicyTrial {
         }
     }
 
-    /// Reads a policy's file. None: it has errors, which the person has been told.
+    /// Reads a policy file. `None` if it has errors, which have been printed.
     pub(super) fn open(path: &Path) -> Result<Option<Self>, Failure> {
         Ok(Self::of_text(path, text_of(path)?))
     }
@@ -95,7 +95,7 @@ impl PolicyTrial {
         }
     }
 
-    /// Decides a call and charges it.
+    /// Evaluates a call, and counts it against the limits.
     pub(super) fn judge(&mut self, tool: &str, arguments: Option<Value<'_>>) -> CallVerdict {
         let pin = Pin::Free(self.schemas.get(tool));
         let admitted = self.counters.admit(&self.policy, tool, arguments, pin);
@@ -151,7 +151,7 @@ impl MalformedCall {
 }
 
 impl TrialCall {
-    /// A call under the strict profile that the gate holds its calls to.
+    /// Parses a call with the strict JSON profile that the gateway uses.
     pub(super) fn read(bytes: Vec<u8>) -> Result<Self, MalformedCall> {
         let text = String::from_utf8(bytes).map_err(|_| MalformedCall::Utf8)?;
         let json = parse(text, &ProfileLimits::CALL).map_err(MalformedCall::Json)?;
@@ -178,7 +178,7 @@ impl TrialCall {
     }
 }
 
-/// The call itself, also where it was saved as the whole JSON-RPC request.
+/// The call object, or its `params` if it was saved as a whole JSON-RPC request.
 fn call(root: Value<'_>) -> Value<'_> {
     let is_request = root
         .get("method")
@@ -186,7 +186,8 @@ fn call(root: Value<'_>) -> Value<'_> {
     root.get("params").filter(|_| is_request).unwrap_or(root)
 }
 
-/// Judging such a call without its arguments would give a result that looks right and is not.
+/// Whether a field looks like misnamed arguments. Evaluating the call without them would give a
+/// plausible but wrong result.
 fn could_be_arguments((key, value): (Value<'_>, Value<'_>)) -> bool {
     let name = key.as_str().unwrap_or_default().to_ascii_lowercase();
     let names = [
@@ -207,7 +208,7 @@ fn tool(root: Value<'_>) -> Option<Cow<'_, str>> {
     (1..=TOOL_BYTES_MAX).contains(&name.len()).then_some(name)
 }
 
-/// All of a file, but no more than any call may be.
+/// Reads a file, up to [`FILE_BYTES_MAX`].
 fn whole(path: &Path) -> Result<Vec<u8>, Failure> {
     let failed = |source| Failure::File {
         path: path.to_owned(),
@@ -221,12 +222,13 @@ fn whole(path: &Path) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
-/// The one call of a file, however its editor saved it.
+/// Reads a file with a single call, and converts it to UTF-8 without a byte order mark.
 pub(super) fn one_call(path: &Path) -> Result<Vec<u8>, Failure> {
     Ok(plain(&whole(path)?).into_owned())
 }
 
-/// All of a file as text, or so much that whoever reads it sees that it is too long.
+/// Reads a file as text. An oversized file is truncated, but stays long enough for the parser to
+/// reject its size.
 pub(super) fn text_of(path: &Path) -> Result<String, Failure> {
     let bytes = whole(path)?;
     let is_cut = u64::try_from(bytes.len()) == Ok(FILE_BYTES_MAX);
@@ -235,7 +237,7 @@ pub(super) fn text_of(path: &Path) -> Result<String, Failure> {
         let what = error.utf8_error();
         let good = what.valid_up_to();
         if is_cut && what.error_len().is_none() {
-            // Only the character that the bound has cut is missing.
+            // The only invalid part is the character that truncation split.
             let mut bytes = error.into_bytes();
             bytes.truncate(good);
             return Ok(String::from_utf8(bytes).unwrap_or_default());
@@ -248,8 +250,8 @@ pub(super) fn text_of(path: &Path) -> Result<String, Failure> {
     })
 }
 
-/// Shows each call of a file with the number of its line, and says whether there was one. The file
-/// has a call a line, which are shown as they come, or is a JSON array or a sequence of objects.
+/// Passes each call of a file to `show` with its line number, and returns whether there were any.
+/// The file has one call per line, which is streamed, or is a JSON array or a sequence of objects.
 pub(super) fn each_call(
     path: &Path,
     mut show: impl FnMut(u64, Vec<u8>) -> Result<(), Failure>,
@@ -282,14 +284,14 @@ pub(super) fn each_call(
             show(number, without_mark(&bytes).to_vec())?;
         }
         if bytes.last() != Some(&b'\n') {
-            // Longer than any call may be: it is judged as what it is, and is one line still.
+            // The line may be over the size limit. Skip its rest, so that it counts as one line.
             reader.skip_until(b'\n').map_err(failed)?;
         }
     }
     Ok(any)
 }
 
-/// Files that were joined have a byte order mark on later lines, too.
+/// Strips a byte order mark. Concatenated files have them on later lines too.
 fn without_mark(line: &[u8]) -> &[u8] {
     line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line)
 }
@@ -298,7 +300,8 @@ fn is_whole_line(line: &[u8]) -> bool {
     line.starts_with(b"{") && serde_json::from_slice::<&RawValue>(line).is_ok()
 }
 
-/// Where the text is no sequence of JSON values, its lines are shown, so that each says what it is.
+/// Passes each JSON value in `text` to `show`. If the text is not valid JSON, passes each line, so
+/// that each gets its own error.
 fn each_of_document(
     text: &[u8],
     first_line: u64,

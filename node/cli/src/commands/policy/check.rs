@@ -29,7 +29,7 @@ pub(in crate::commands) struct PolicyCheckArgs {
 #[derive(Serialize)]
 struct Checked {
     file: String,
-    /// None of a policy that has errors.
+    /// `None` if the policy has errors.
     digest: Option<String>,
     findings: Vec<Finding>,
 }
@@ -42,12 +42,12 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
         .iter()
         .map(|path| read_bytes(path))
         .collect::<Result<_, _>>()?;
-    // A single file says nothing of the labels that other policies give.
+    // With a single file, the labels that other policies assign are unknown, so accept all.
     let labels = LazyCell::new(|| labels(&files));
     let check = |text| check_among(text, &|label| files.len() == 1 || labels.contains(label));
     for (path, bytes) in asked.files.iter().zip(&files) {
         let file = path.display().to_string();
-        // What is no UTF-8 is shown with marks in its place.
+        // Invalid UTF-8 is shown as replacement characters.
         let text = String::from_utf8_lossy(bytes);
         let (digest, findings) = match str::from_utf8(bytes).map(check) {
             Ok(Ok(policy)) => (Some(hex(&policy.digest())), api_all(policy.warnings())),
@@ -86,7 +86,7 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
     out::verdict(if bad { Exit::Negative } else { Exit::Done }, printed)
 }
 
-/// A file whose bytes are no text, so that nobody could read it as a policy.
+/// The finding for a file that is not valid UTF-8.
 fn no_utf8(bytes: &[u8], at: usize) -> Finding {
     let before = String::from_utf8_lossy(bytes.get(..at).unwrap_or_default());
     let (line, column) = tollbook_policy::json::line_and_column(&before, before.len());
@@ -108,7 +108,7 @@ fn no_utf8(bytes: &[u8], at: usize) -> Finding {
     }
 }
 
-/// The labels that these policies give to results.
+/// The labels that these policies assign to results.
 fn labels(files: &[Vec<u8>]) -> BTreeSet<String> {
     let mut labels = BTreeSet::new();
     for policy in files

@@ -16,7 +16,7 @@ use crate::client::ClientError;
 use crate::commands::{Exit, Failure, NodeArgs, Output, findings, out, warn};
 use crate::text::plural;
 
-/// Calls that cannot be read and are named one by one.
+/// The most unreadable calls that are reported individually.
 const UNREADABLE_SHOWN: u64 = 10;
 
 #[derive(Args, Debug)]
@@ -33,7 +33,7 @@ pub(in crate::commands) struct Diff {
     node: NodeArgs,
 }
 
-/// All that is reported.
+/// The output of `policy diff`.
 #[derive(Serialize)]
 struct DiffReport {
     old: Side,
@@ -59,7 +59,7 @@ struct ShownChange {
     text: String,
 }
 
-/// What became of the calls.
+/// How the decisions for the given calls differ between the two policies.
 #[derive(Default, Serialize)]
 struct CallDifferences {
     total: u64,
@@ -70,7 +70,7 @@ struct CallDifferences {
     changed: Vec<ChangedVerdict>,
 }
 
-/// A call that the two policies judge differently, or by another rule.
+/// A call that the two policies decide differently, or by different rules.
 #[derive(Serialize)]
 struct ChangedVerdict {
     line: u64,
@@ -81,7 +81,7 @@ struct ChangedVerdict {
 }
 
 pub(in crate::commands) fn run(diff: Diff, output: Output) -> Result<Exit, Failure> {
-    // Both, so that the person is told of the errors of both.
+    // Load both before returning, so that the errors of both are printed.
     let (old, new) = (
         current(&diff.old, diff.node)?,
         PolicyTrial::open(&diff.new)?,

@@ -43,7 +43,7 @@ pub(in crate::commands) struct Eval {
     show_values: bool,
 }
 
-/// What is printed of one call.
+/// The JSON output for one call with `--trace`.
 #[derive(Serialize)]
 struct Traced<'t> {
     #[serde(flatten)]
@@ -85,7 +85,7 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
     out::verdict(exit, printed.map(drop))
 }
 
-/// Judges one call, and writes down what came of it.
+/// Evaluates one call, and returns the decision with the text to print.
 fn judge(
     trial: &mut PolicyTrial,
     bytes: Vec<u8>,
@@ -135,7 +135,7 @@ fn malformed(
     Ok((line, text))
 }
 
-/// Verdict, tool, rule and reason on one line; the message, if any, on the next.
+/// Decision, tool, rule and reason on one line; the message, if any, on the next.
 fn headline(line: &CallVerdict, tool: &str) -> String {
     let CallVerdict {
         verdict,
@@ -164,7 +164,7 @@ fn seen(text: &str) -> Result<(String, u64), &'static str> {
     read.ok_or("expected a label and a whole number, such as `public=60000`")
 }
 
-/// The schemas in a file of tools. One that cannot be used is warned of.
+/// Compiles the input schemas in a tools file. An unusable schema is skipped with a warning.
 fn schemas(path: &Path) -> Result<BTreeMap<String, Schema>, Failure> {
     let unreadable = |why: String| Failure::File {
         path: path.to_owned(),

@@ -69,7 +69,7 @@ pub(in crate::commands) fn run(fmt: &Fmt) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-/// The text laid out. None: it has errors, which the person has been told.
+/// The formatted text. `None` if the policy has errors, which have been printed.
 fn laid(path: &Path, text: &str) -> Result<Option<String>, Failure> {
     match layout(text) {
         Ok(laid) if means_the_same(text, &laid) => Ok(Some(laid)),
@@ -91,10 +91,10 @@ fn means_the_same(one: &str, two: &str) -> bool {
     digest(one).is_some() && digest(one) == digest(two)
 }
 
-/// All of the new text or all of the old one, whatever happens. What somebody else wrote since the
-/// old one was read stays.
+/// Replaces the file atomically. Fails without writing if the file has changed since `old` was
+/// read.
 fn replace(path: &Path, old: &str, new: &str) -> io::Result<()> {
-    // What a link points at is replaced, not the link.
+    // Replace a symbolic link's target, not the link.
     let path = path.canonicalize()?;
     let folder = path.parent().unwrap_or_else(|| Path::new("/"));
     let permissions = fs::metadata(&path)?.permissions();

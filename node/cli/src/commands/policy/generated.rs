@@ -1,4 +1,4 @@
-//! What the commands that write a policy share: reading a tool list, and their errors.
+//! Shared code of the commands that generate a policy: reading a tool list, and their errors.
 
 use std::error::Error;
 use std::path::Path;

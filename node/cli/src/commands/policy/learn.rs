@@ -18,7 +18,7 @@ use crate::commands::audit::{CallSource, CallSourceArgs, ProgressLine};
 use crate::commands::{Exit, Failure, Output, note, out, warn};
 use crate::text::{plural, shown, spelled_out};
 
-/// Of a cell in the summary.
+/// The most characters in a cell of the summary.
 const CELL_CHARS: usize = 100;
 const PROGRESS_EVERY: u64 = 20_000;
 
@@ -63,10 +63,10 @@ fn percent(text: &str) -> Result<u32, &'static str> {
         .ok_or("expected a whole number from 0 to 10000")
 }
 
-/// What the calls of an audit log leave out.
+/// Caveats about the audit log's calls, printed as warnings after learning.
 #[derive(Default)]
 struct LogGaps {
-    /// By the reason: how many calls had no readable arguments, and the index of the first.
+    /// For each reason: how many calls had no readable arguments, and the index of the first.
     unread: BTreeMap<String, (u64, u64)>,
     approved: u64,
     servers: BTreeSet<String>,

@@ -17,7 +17,7 @@ use super::generated::{read_tools, unusable, unwritable};
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::text::{plural, shown, spelled_out};
 
-/// Of a name in a table, and of a list of names in a message.
+/// The most characters of a name in a table, and of a list of names in a message.
 const NAME_CHARS: usize = 80;
 const NAMES_CHARS: usize = 600;
 

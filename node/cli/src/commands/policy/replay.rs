@@ -15,7 +15,7 @@ use super::{api_all, read_text};
 use crate::commands::{Exit, Failure, NodeArgs, Output, findings, note, out, warn};
 use crate::text::spelled_out;
 
-/// Calls that a table names of each result.
+/// The most calls that the table lists for each result.
 const SHOWN: usize = 10;
 
 #[derive(Args, Debug)]

@@ -8,15 +8,15 @@ use crate::commands::{Exit, Failure, Output, out};
 #[derive(Args, Debug)]
 pub(in crate::commands) struct PolicySchemaArgs {}
 
-/// What the checker refuses in the structure of a policy, and a text for each field. Tests hold
-/// its fields and operators to the checker's own.
+/// The structural rules of the policy checker, with a description of each field. Tests check that
+/// its fields and operators match the checker's.
 const SCHEMA: &str = include_str!("schema.json");
 
 pub(in crate::commands) fn run(output: Output) -> Result<Exit, Failure> {
     match output {
         Output::Table | Output::Json => out::text(SCHEMA)?,
         Output::Jsonl => {
-            // Through a value, so that it is one line; the order of members says nothing.
+            // Re-serialize to get one line; the order of fields does not matter.
             let schema: Value = serde_json::from_str(SCHEMA).expect("a test reads it");
             out::json(&schema)?;
         }

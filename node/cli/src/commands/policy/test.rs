@@ -36,7 +36,7 @@ pub(in crate::commands) struct PolicyTestArgs {
     require_coverage: bool,
 }
 
-/// What came of one file.
+/// The results of one test file.
 #[derive(Debug, Serialize)]
 struct Tested {
     file: String,
@@ -45,7 +45,7 @@ struct Tested {
     cases: Vec<CaseResult>,
 }
 
-/// What came of one case.
+/// The result of one test case.
 #[derive(Debug, Serialize)]
 struct CaseResult {
     name: String,
@@ -54,14 +54,14 @@ struct CaseResult {
     steps: Vec<StepResult>,
 }
 
-/// What came of one call.
+/// The result of one step of a test case.
 #[derive(Debug, Serialize)]
 struct StepResult {
     line: u32,
     ok: bool,
     expected: ExpectedVerdict,
     got: CallVerdict,
-    /// What decided, and what was expected to; for a call that is not as expected.
+    /// For a failed step: the conditions and limits that decided, or that were expected to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     why: Vec<String>,
 }
@@ -77,7 +77,7 @@ struct ExpectedVerdict {
     message: Option<String>,
 }
 
-/// All that is reported.
+/// The output of `policy test`.
 #[derive(Debug, Serialize)]
 struct TestReport {
     passed: usize,
@@ -136,7 +136,7 @@ fn print(test: &PolicyTestArgs, output: Output, report: &TestReport) -> Result<(
     }
 }
 
-/// Runs one file's cases. None: it cannot be used, which the person has been told.
+/// Runs one file's cases. `None` if the file has errors, which have been printed.
 fn run_file(
     path: &Path,
     coverage: &mut BTreeMap<PathBuf, Coverage>,
@@ -190,7 +190,7 @@ fn run_file(
     }))
 }
 
-/// Opens a policy, or says why not; its own findings are told.
+/// Opens a policy, or returns why it cannot be used. Errors inside the policy are printed.
 fn open_policy(path: &Path) -> Result<PolicyTrial, String> {
     let shown = path.display();
     let text = text_of(path).map_err(|failure| {

@@ -92,7 +92,7 @@ impl ShownTrace {
         }
     }
 
-    /// For people. What conditions compare with is taken from the policy's text.
+    /// Renders the trace as a text tree. The conditions' operands come from the policy's text.
     pub(super) fn tree(&self, policy: &str) -> String {
         let policy = parse(policy.to_owned(), &ProfileLimits::CALL).ok();
         let mut text = String::new();
@@ -124,7 +124,7 @@ impl ShownTrace {
         text
     }
 
-    /// The lines of the conditions and limits that the verdict names, or that `rule` does.
+    /// The lines of the conditions and limits that decided the call, or that `rule` names.
     pub(super) fn lines_about(&self, rule: Option<&str>, policy: &str) -> Vec<String> {
         let policy = parse(policy.to_owned(), &ProfileLimits::CALL).ok();
         let mut lines = Vec::new();
@@ -143,7 +143,7 @@ impl ShownTrace {
     }
 }
 
-/// What the condition at a pointer compares with.
+/// The operand of the condition at this JSON Pointer.
 fn operand(policy: Option<&Json>, pointer: &str) -> Option<String> {
     let condition = policy?.root().pointed(pointer)?;
     let value = condition.get("value")?;
@@ -158,7 +158,7 @@ fn verb(result: &str, decides: bool) -> &'static str {
     }
 }
 
-/// In front of what decides.
+/// The line prefix, which marks the deciding condition or limit.
 fn mark(decides: bool) -> &'static str {
     if decides { "    > " } else { "      " }
 }
@@ -177,7 +177,7 @@ impl ShownStep {
             step: step.name(),
             result: result(*denies),
             decides: *decides,
-            // A name, as the book keeps it too.
+            // Always shown: it is only a name, which the audit log records too.
             argument: stranger.and_then(|key| Some(shown(&key.as_str()?, VALUE_CHARS))),
             rules: rules
                 .iter()
@@ -252,7 +252,7 @@ impl ShownCondition {
         let asked = operand
             .map(|operand| format!(" {operand}"))
             .unwrap_or_default();
-        // Why a reading is indeterminate says that it is.
+        // Omit the word "indeterminate" if the reason is shown, which implies it.
         let plain = self.found != "indeterminate" || self.why_text.is_none();
         let mut told = Vec::new();
         told.extend(plain.then(|| self.found.replace('_', " ")));
@@ -275,7 +275,7 @@ impl ShownCondition {
     }
 }
 
-/// A word for what was found.
+/// The name of the traced value's type, or of its absence.
 fn found(seen: TracedValue<'_>) -> &'static str {
     match seen {
         TracedValue::Absent => "absent",

@@ -57,7 +57,7 @@ pub(in crate::commands) fn run(
     Ok(Exit::Done)
 }
 
-/// Prints the id of a change that is not made yet.
+/// Prints the request ID of a change that is pending approval.
 pub(super) fn waits(request: &str, output: Output) -> Result<Exit, Failure> {
     let change = PendingChange {
         request: request.to_owned(),
@@ -70,7 +70,8 @@ pub(super) fn waits(request: &str, output: Output) -> Result<Exit, Failure> {
     pending(&change, output)
 }
 
-/// Prints what the command would have printed if that is a new token or link, and else the ID.
+/// Reports a pending change. Prints its new token or link if it has one, and otherwise the request
+/// ID.
 pub(in crate::commands) fn pending(
     change: &PendingChange,
     output: Output,

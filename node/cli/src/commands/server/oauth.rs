@@ -16,7 +16,7 @@ use crate::commands::credential::{tell_not_revoked, value};
 use crate::commands::run::{failure, runtime};
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
-/// Bytes of an address that is pasted.
+/// The most bytes read of a pasted URL.
 const PASTED_BYTES_MAX: u64 = 16 << 10;
 
 #[derive(Args, Debug)]
@@ -88,7 +88,7 @@ pub(super) fn connect(asked: ConnectOAuth, output: Output) -> Result<(), Failure
         }
         None => {
             let callback = listen(asked.port.unwrap_or(0))?;
-            // With `--headless`, a browser on this machine would wait for it in vain.
+            // With `--headless`, close the listener, or a browser on this machine would hang on it.
             (
                 callback.url.clone(),
                 Some(callback).filter(|_| !asked.headless),
@@ -143,7 +143,7 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
     super::show(server, output)
 }
 
-/// The port of a redirect address at which this command can take the browser's answer.
+/// The port of a redirect URI on which this command can listen for the browser.
 fn local_port(redirect: &str) -> Result<u16, Failure> {
     let uri = redirect.parse::<Uri>().ok().filter(|uri| {
         uri.scheme_str() == Some("http") && matches!(uri.host(), Some("localhost" | "127.0.0.1"))
@@ -156,7 +156,7 @@ fn local_port(redirect: &str) -> Result<u16, Failure> {
         })
 }
 
-/// The query of the address that a person pastes. It has a code, so no error repeats it.
+/// Reads a pasted URL and returns its query. It contains a code, so errors do not repeat it.
 fn pasted() -> Result<String, Failure> {
     note("the browser will end on a page that does not load; paste that page's URL here:");
     let mut lines = std::io::stdin()

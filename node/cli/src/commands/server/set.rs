@@ -89,7 +89,7 @@ pub(super) fn run(set: ServerSetArgs, output: Output) -> Result<(), Failure> {
     let revision = server.revision;
     let ca = read_ca(set.changes.server_ca_file.as_deref())?;
     let new = changed(set.changes, ca, server);
-    // Whoever changed it meanwhile is not overruled.
+    // Pass the revision, so that a concurrent update conflicts.
     let server: api::Server = client.replace(Method::PUT, &path, revision, &new)?;
     for warning in &server.warnings {
         warn(warning);
@@ -97,9 +97,9 @@ pub(super) fn run(set: ServerSetArgs, output: Output) -> Result<(), Failure> {
     show(&server, output)
 }
 
-/// The whole of what the server is to be. What fits neither kind of server the node refuses.
+/// The server's complete new settings. The node rejects a mix of HTTP and stdio settings.
 fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> ServerNew {
-    // Another kind of server takes nothing over.
+    // Switching between HTTP and stdio drops the settings of the former kind.
     if set.stdio {
         server.url = None;
         server.headers.clear();

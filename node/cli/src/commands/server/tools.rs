@@ -15,10 +15,10 @@ use super::{Failure, Output, ServerNameArgs, out, warn};
 use crate::commands::note;
 use crate::text::spelled_out;
 
-/// After this the differences are still complete, but no longer the shortest.
+/// The time limit for diffing. After it, the diff is still complete but no longer minimal.
 const DIFF_WITHIN: Duration = Duration::from_secs(2);
 const HASH_CHARS: usize = 12;
-/// Of a tool's name in the table.
+/// The most characters of a tool's name in the table.
 const NAME_CHARS: usize = 128;
 
 #[derive(Args, Debug)]
@@ -140,7 +140,8 @@ fn print(listed: &ServerTools, diff: bool, output: Output) -> Result<(), Failure
     Ok(())
 }
 
-/// One row for each definition of a tool, so that all that accepting takes is shown.
+/// One row for each definition of a tool, so that the table shows everything that would be
+/// accepted.
 fn rows(tool: &ServerTool) -> impl Iterator<Item = ServerTool> {
     let first = ServerTool {
         variants: Vec::new(),
@@ -160,7 +161,7 @@ fn rows(tool: &ServerTool) -> impl Iterator<Item = ServerTool> {
     std::iter::once(first).chain(others)
 }
 
-/// Names a row's definition where its tool has several.
+/// A suffix that identifies the row's definition, if its tool has several.
 fn which(row: &ServerTool, rows: &[ServerTool]) -> String {
     if rows.iter().filter(|one| one.name == row.name).count() < 2 {
         return String::new();
@@ -186,7 +187,7 @@ fn cells(tool: &ServerTool) -> Vec<String> {
     ]
 }
 
-/// One line for each place at which the listed definition is not the accepted one.
+/// One line for each field in which the listed definition differs from the accepted one.
 fn differences(tool: &ServerTool, deadline: Instant) -> Vec<String> {
     if tool.offered.is_none() || tool.state == "accepted" {
         return Vec::new();
@@ -210,7 +211,7 @@ fn differences(tool: &ServerTool, deadline: Instant) -> Vec<String> {
         .collect()
 }
 
-/// Shows each value that holds no other, with its place.
+/// Calls `show` with the path and text of each leaf value.
 fn leaves(value: Value<'_>, place: &str, show: &mut dyn FnMut(&str, String)) {
     if value.is_empty() {
         show(
@@ -224,7 +225,7 @@ fn leaves(value: Value<'_>, place: &str, show: &mut dyn FnMut(&str, String)) {
         leaves(element, &format!("{place}[{index}]"), show);
     }
     for (key, member) in value.entries() {
-        // No two places may be spelt alike, or one would hide the other.
+        // Escape keys so that paths are unique; otherwise one value could hide another.
         let key = key
             .as_str()
             .unwrap_or_default()

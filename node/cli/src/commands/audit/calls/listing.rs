@@ -15,9 +15,9 @@ use crate::commands::{Failure, out};
 
 /// Output is written in pieces of this size. The first piece of a table sets its columns' widths.
 const PIECE_BYTES: usize = 64 << 10;
-/// One long value widens its column by no more than this.
+/// The maximum column width. Longer values overflow their column.
 const WIDTH_MAX: usize = 60;
-/// A spreadsheet runs a cell that begins with one of these.
+/// A spreadsheet evaluates a cell that begins with one of these as a formula.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 const TABLE_HEADS: [&str; 9] = [
@@ -118,7 +118,7 @@ impl CallListing {
         }
     }
 
-    /// Of something about the arguments and the result, the parts that have columns.
+    /// Given one value for the arguments and one for the result, yields those that have a column.
     fn wanted<T>(&self, both: [T; 2]) -> impl Iterator<Item = T> + use<T> {
         let both = both.into_iter().zip(self.payloads);
         both.filter_map(|(one, is_wanted)| is_wanted.then_some(one))
@@ -219,7 +219,7 @@ fn payloads(row: &CallRow) -> [(&str, Option<&str>); 2] {
     .map(|(status, value)| (&**status, value.as_deref().map(RawValue::get)))
 }
 
-/// Always in quotes, so that another country's separator does not end the cell.
+/// Appends a CSV cell. It is always quoted, so that another locale's separator cannot end it.
 pub(in crate::commands::audit) fn push_csv_cell(cell: &str, out: &mut String) {
     let cell = escape_line(cell);
     out.push('"');

@@ -39,7 +39,7 @@ pub(in crate::commands) fn run(args: CallShowArgs, output: Output) -> Result<Exi
     };
     query.check().map_err(source::failure)?;
     let mut source = CallSource::open(args.copy, args.source)?;
-    // First without payloads, so that a prefix never reads those of another call.
+    // Search without payloads first, so that an ID prefix never reads another call's payloads.
     let mut row = only_call(&mut source, &query)?;
     query.filter.call = Some(row.call.clone());
     query.limit = None;

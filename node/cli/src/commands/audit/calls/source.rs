@@ -18,7 +18,7 @@ use crate::client::AdminClient;
 use crate::commands::backup::{of_backup, opens};
 use crate::commands::{Exit, Failure, NodeArgs, note};
 
-/// How to read a copy's payloads.
+/// The hint on how to read payloads offline.
 pub(super) const KEY_HELP: &str =
     "payloads can be read offline only from a backup, with --seal-key or --recovery-key";
 
@@ -39,7 +39,7 @@ pub(in crate::commands) enum CallSource {
     Files(CallLog, Option<Box<DecryptingReader>>),
 }
 
-/// A `--dir` that holds a log but no node can only mean its files.
+/// Returns `--dir` if it holds an audit log but no node, in which case its files are read directly.
 pub(in crate::commands) fn named_copy(node: &NodeArgs) -> Option<PathBuf> {
     let named = node.local_dir().map(|dir| dir.root().to_owned());
     named.filter(|dir| (has_log(dir) || is_partial(dir)) && !dir.join("tollbook.toml").exists())
@@ -145,8 +145,8 @@ fn has_log(dir: &Path) -> bool {
     log_dir(dir).join(layout::SEGMENTS).is_dir()
 }
 
-/// The folder for a copy's summaries. It is the user's own, so that a copy can be read-only, and so
-/// that nothing that came with the copy can hide a call.
+/// The cache folder for a copy's summaries. It belongs to the user, so that the copy can be
+/// read-only, and so that no file supplied with the copy can hide a call.
 fn cache_of(dir: &Path) -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).map(PathBuf::from);
     let absolute = |name| variable(name).filter(|path| path.is_absolute());

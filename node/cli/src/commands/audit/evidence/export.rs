@@ -1,5 +1,6 @@
-//! `tollbook audit export`: a folder for an auditor. The records come from the log's files. A
-//! running node adds the census that proves where they end, and the payloads.
+//! `tollbook audit export`: writes a folder for an auditor. The records come from the audit log's
+//! files. A running node adds the payloads, and a census (each grant's record count) that proves
+//! where the records end.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -23,7 +24,7 @@ use crate::commands::audit::exit_of;
 use crate::commands::audit::proof::failure;
 use crate::commands::{Exit, Failure, NodeArgs, note, out, warn};
 
-/// For a checkpoint to cover the census. A node signs once a second.
+/// How long to wait for a checkpoint that covers the census. A node signs once a second.
 const SIGNED_WITHIN: Duration = Duration::from_secs(10);
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Payloads between two progress lines.
@@ -59,8 +60,8 @@ pub(in crate::commands) struct Export {
 }
 
 impl Export {
-    /// Without --addr, only a node that is running in DIR is asked. A copy or a backup may name an
-    /// address that another program has by now.
+    /// Without `--addr`, connects only to a node that is running in DIR. A copy or a backup may
+    /// name an address that another process now owns.
     fn client(&self) -> Result<AdminClient, Failure> {
         let log = &self.of.dir;
         let root = log.parent().filter(|_| dir::log_dir(log) == *log);
@@ -69,7 +70,8 @@ impl Export {
             let dir = log.display().to_string();
             return Err(ClientError::NotRunning { dir }.into());
         }
-        // With --dir, its admin token would count before the variable, and could read no payloads.
+        // Read the variable here. Otherwise the directory's admin token, which cannot read
+        // payloads, would take precedence.
         let of_variable = std::env::var_os("TOLLBOOK_TOKEN_FILE").filter(|path| !path.is_empty());
         let of_variable = of_variable.map(PathBuf::from);
         let node = NodeArgs {
@@ -117,7 +119,8 @@ pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
     Ok(exit_of(report, Strictness::Lenient))
 }
 
-/// Has the node record the selected grants' counts, and waits for a checkpoint that covers them.
+/// Asks the node to record the selected grants' counts, and waits for a checkpoint that covers
+/// them.
 fn take_census(args: &Export, selection: &PartialSelection) -> Result<(), Failure> {
     let grants = selection.grants.iter().cloned().collect();
     let path = ["audit", "census"];

@@ -18,25 +18,26 @@ use crate::commands::policy::call::{ALLOW, DENY, MALFORMED, MalformedCall, Trial
 
 /// Findings of one file that are listed.
 const FINDINGS_MAX: usize = 200;
-/// Deep enough for a call as deep as one may be, inside a case.
+/// The maximum depth of a call, plus the levels of the test case around it.
 const DEPTH: u32 = 72;
 const NODES: usize = 2_000_000;
 
 /// One file's cases.
 #[derive(Debug)]
 pub(super) struct Cases {
-    /// As it is written, relative to the file, and where. A file of stories alone needs none.
+    /// The policy's path as written, relative to the test file, and its byte offset there. `None`
+    /// if the file has only scenarios.
     pub(super) policy: Option<(String, usize)>,
     pub(super) cases: Vec<TestCase>,
 }
 
-/// Calls to which counters add up, beginning at zero.
+/// A sequence of calls that share counters, which start at zero.
 #[derive(Debug)]
 pub(super) struct TestCase {
     pub(super) name: String,
     pub(super) line: u32,
     pub(super) steps: Vec<TestStep>,
-    /// What came of the steps of a story, which is played as it is read.
+    /// The step results of a scenario, which runs while it is parsed.
     pub(super) played: Vec<StepResult>,
 }
 
@@ -48,7 +49,7 @@ pub(super) struct TestStep {
     pub(super) expect: Expect,
 }
 
-/// What is not given is not looked at.
+/// The expected decision. Fields that are `None` are not compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Expect {
     pub(super) verdict: &'static str,
@@ -57,7 +58,7 @@ pub(super) struct Expect {
     pub(super) message: Option<String>,
 }
 
-/// A finding about a place of a text that is JSON.
+/// A finding at a byte offset in a JSON text.
 pub(super) fn finding(
     text: &str,
     root: Option<Value<'_>>,
@@ -80,7 +81,7 @@ pub(super) fn finding(
     }
 }
 
-/// Bytes of the string, number or word at the beginning; of anything else one character.
+/// The length in bytes of the leading string, number or word, or else of one character.
 fn token_length(rest: &str) -> usize {
     let mut chars = rest.char_indices();
     let first = chars.next().map_or(0, |(_, first)| first.len_utf8());
@@ -100,14 +101,14 @@ fn token_length(rest: &str) -> usize {
     rest.len()
 }
 
-/// Reads a file's text, or says all that is wrong with it.
+/// Parses a test file, or returns all its errors.
 pub(super) fn read(
     text: &str,
     folder: &Path,
     coverage: &mut Coverages,
 ) -> Result<Cases, Vec<Finding>> {
     let limits = ProfileLimits {
-        // One byte less than is read of a file, so that a longer one is seen to be.
+        // One byte less than the read limit, so that a truncated file is rejected.
         document_bytes: usize::try_from(FILE_BYTES_MAX).unwrap_or(usize::MAX) - 1,
         depth: DEPTH,
         nodes: NODES,
@@ -136,7 +137,7 @@ pub(super) fn read(
 
 struct CaseReader<'d> {
     json: &'d Json,
-    /// Where the policies are looked for.
+    /// The folder that policy paths are relative to.
     folder: &'d Path,
     coverage: &'d mut Coverages,
     found: Vec<Finding>,
@@ -151,7 +152,8 @@ impl<'d> CaseReader<'d> {
         }
     }
 
-    /// The members of an object by their known names, the needed ones first.
+    /// Looks up the `known` fields of an object, and reports any others. The first `needed` are
+    /// required.
     fn fields<const N: usize>(
         &mut self,
         object: Value<'d>,
@@ -249,7 +251,7 @@ impl<'d> CaseReader<'d> {
                 let fields = self.fields(step, "a step of `calls`", known, 2)?;
                 self.step(step, fields, MALFORMED)
             });
-            // All of them are read before the first that is wrong ends it, so that all is found.
+            // Parse every step before failing, so that all errors are reported.
             let steps: Vec<Option<TestStep>> = steps.collect();
             (name, steps.into_iter().collect::<Option<_>>())
         } else {
@@ -325,7 +327,8 @@ impl<'d> CaseReader<'d> {
         word
     }
 
-    /// A call as an object, read strictly; or as the text that came, which may be no call.
+    /// Parses a call. An object must be a valid call; a string holds raw text, which may be
+    /// malformed.
     fn call(&mut self, value: Value<'d>) -> Option<Result<TrialCall, MalformedCall>> {
         if let Some(text) = value.as_str() {
             return Some(TrialCall::read(text.into_owned().into_bytes()));

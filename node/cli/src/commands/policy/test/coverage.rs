@@ -7,10 +7,10 @@ use serde::Serialize;
 use tollbook_policy::json::{ProfileLimits, Value, parse};
 use tollbook_policy::{Policy, Trace, Truth};
 
-/// By the policy's file.
+/// Coverage by policy file.
 pub(super) type Coverages = BTreeMap<std::path::PathBuf, Coverage>;
 
-/// What cases made of one policy's rules, in the order of the document's rows.
+/// How the test cases exercised one policy's rules, in document order.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Coverage {
     pub(super) policy: String,
@@ -21,15 +21,15 @@ pub(super) struct Coverage {
 /// Something that can deny: a name in `hide`, a `deny`, an `only`, a rule or a limit.
 #[derive(Debug, Serialize)]
 pub(super) struct DenyingRule {
-    /// As people read it.
+    /// The rule's display name.
     pub(super) rule: String,
-    /// RFC 6901.
+    /// Its JSON Pointer (RFC 6901).
     pub(super) pointer: String,
     /// Calls that it denied.
     pub(super) denied: u64,
 }
 
-/// One condition.
+/// How often one condition had each result.
 #[derive(Debug, Serialize)]
 pub(super) struct ConditionCoverage {
     pub(super) rule: String,
@@ -42,7 +42,7 @@ pub(super) struct ConditionCoverage {
 }
 
 impl Coverage {
-    /// Of a policy that no call was made to.
+    /// The initial coverage of a policy, with all counts at zero.
     pub(super) fn new(name: String, text: &str, policy: &Policy) -> Self {
         let mut coverage = Self {
             policy: name,
@@ -66,7 +66,7 @@ impl Coverage {
                 });
             }
             let pointer = rule.map_or(&*row.pointer, |(rule, _)| rule);
-            // A rule is known by its first condition.
+            // A rule is named after its first condition.
             if coverage
                 .rules
                 .last()
@@ -89,7 +89,7 @@ impl Coverage {
         });
     }
 
-    /// Counts one call in.
+    /// Adds one call's trace to the counts.
     pub(super) fn count(&mut self, trace: &Trace<'_, '_>) {
         let mut at: BTreeMap<&str, Truth> = BTreeMap::new();
         for step in &trace.steps {
@@ -115,7 +115,7 @@ impl Coverage {
         let pointer = pointer.unwrap_or_default();
         let of_rule = pointer.rsplit_once("/conditions/").map(|(rule, _)| rule);
         let decided = self.rules.iter_mut().find(|covered| match pointer {
-            // Names of `hide` have no pointer of their own in a verdict.
+            // A denial by `hide` points at the whole list, so match the entry by name.
             "/hide" => covered.rule == rule && covered.pointer.starts_with("/hide/"),
             _ => covered.pointer == pointer || Some(&*covered.pointer) == of_rule,
         });
@@ -124,12 +124,12 @@ impl Coverage {
         }
     }
 
-    /// What no call was denied by.
+    /// The rules that denied no call.
     pub(super) fn missed(&self) -> impl Iterator<Item = &DenyingRule> {
         self.rules.iter().filter(|covered| covered.denied == 0)
     }
 
-    /// Conditions that were never true, or never anything else, though they were looked at.
+    /// Conditions that were evaluated, but were never true or always true.
     pub(super) fn one_sided(&self) -> impl Iterator<Item = &ConditionCoverage> {
         self.conditions.iter().filter(|judged| {
             let other = judged.failed + judged.indeterminate;

@@ -5,10 +5,10 @@ use super::{CaseResult, ExpectedVerdict, StepResult, TestReport, Tested};
 use crate::commands::policy::call::CallVerdict;
 use crate::text::{escaped, plural, shown};
 
-/// Characters of a text of the cases that are shown.
+/// The most characters shown of a text from a test case.
 const TEXT_CHARS: usize = 400;
 
-/// Only what is not as expected, then counts, then what no case reaches.
+/// The text report: failed cases, rule coverage and totals.
 pub(super) fn text(report: &TestReport) -> String {
     let mut text = String::new();
     for Tested { file, cases, .. } in &report.files {
@@ -34,7 +34,7 @@ pub(super) fn text(report: &TestReport) -> String {
     )
 }
 
-/// What was expected of a case and what came, for each of its calls that is not as expected.
+/// The expected and actual result of each failed step of a case.
 fn told(case: &CaseResult) -> Vec<String> {
     let mut lines = Vec::new();
     for (number, step) in (1..).zip(&case.steps).filter(|(_, step)| !step.ok) {
@@ -66,7 +66,7 @@ fn told(case: &CaseResult) -> Vec<String> {
             reason,
             message,
         } = got;
-        // The message where it was asked for, or where it says why a call is none.
+        // Show the message if the case expects one, or if it explains why the call is malformed.
         let with_message = expected.message.is_some() || rule.is_none();
         lines.push(format!(
             "got       {}",
@@ -121,7 +121,7 @@ fn covered(coverage: &Coverage) -> String {
     text
 }
 
-/// As test reporters of build servers read it.
+/// The report as `JUnit` XML, for CI servers.
 pub(super) fn junit(report: &TestReport) -> String {
     let (tests, failures) = (report.passed + report.failed, report.failed);
     let mut xml = format!(

@@ -18,21 +18,21 @@ use crate::commands::policy::call::{CallVerdict, DENY};
 
 const UNAUTHORISED: &str = "unauthorised";
 const EFFECTS: [&str; 3] = ["done", "void", "not_allowed"];
-/// The key by which each kind of step is known.
+/// The key that identifies each kind of step.
 const STEPS: [&str; 9] = [
     "by", "wait", "approve", "refuse", "review", "apply", "list", "accept", "revoke",
 ];
 
-/// A story as far as it is played.
+/// The state of a running scenario.
 #[derive(Default)]
 struct Story {
     stage: Stage,
-    /// Each with its file, if it has one.
+    /// Each policy's file, by name. `None` for an inline policy.
     policies: BTreeMap<String, Option<PathBuf>>,
-    /// Each with its policy.
+    /// Each grant's policy, by grant name.
     grants: BTreeMap<String, String>,
     servers: BTreeSet<String>,
-    /// The calls by their step's number, each with the request that it made.
+    /// For each call's step number, the ID of the approval request that it created; empty if none.
     requests: BTreeMap<usize, String>,
 }
 
@@ -82,7 +82,7 @@ impl<'d> CaseReader<'d> {
         })
     }
 
-    /// Passes `read` on, and reports the fault where it is none.
+    /// Returns `read`, and reports `fault` if it is `None`.
     fn or_error<T>(&mut self, read: Option<T>, at: Value<'d>, fault: &str) -> Option<T> {
         if read.is_none() {
             self.error("TB-TEST-VALUE", at, fault.to_owned(), None);
@@ -131,7 +131,7 @@ impl<'d> CaseReader<'d> {
         )
     }
 
-    /// Puts a policy in force that is given as a file's name, or whole.
+    /// Applies a policy that is given as a file name or inline.
     fn apply(&mut self, story: &mut Story, name: String, document: Value<'d>) -> Option<Effect> {
         let (policy, file) = if let Some(written) = document.as_str() {
             let path = self.folder.join(&*written);
