@@ -22,7 +22,7 @@ pub use self::import::{CEDAR_BYTES_MAX, CedarError, CedarImport, ImportOptions, 
 
 /// The entity type of tools.
 const ACTION: &str = "AgentCore::Action";
-/// Stands between a target's name and a tool's name in an action.
+/// Separates a target's name from a tool's name in an action.
 const SEPARATOR: &str = "___";
 /// The largest integer that Tollbook compares.
 const INTEGER_MAX: i64 = (1 << 53) - 1;
@@ -34,7 +34,7 @@ pub struct TranslationNote {
     pub line: u32,
     /// The column in characters, from 1.
     pub column: u32,
-    /// What and why.
+    /// Describes the construct that was not translated, and why.
     pub message: String,
 }
 
@@ -61,7 +61,8 @@ fn placed(text: &str, mut notes: Vec<(usize, String)>) -> Vec<TranslationNote> {
     notes.into_iter().map(place).collect()
 }
 
-/// A decimal number in Cedar's unit of 0.0001; none if it has more digits or is too large.
+/// Parses a decimal number into Cedar's unit of 0.0001. `None` if it has more than four decimals or
+/// is too large.
 fn ten_thousandths(text: &str) -> Option<i64> {
     let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));

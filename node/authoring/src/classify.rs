@@ -87,7 +87,7 @@ impl ClassifiedTool {
         self.classes.contains(&class)
     }
 
-    /// The first reason for a class is kept.
+    /// Adds a class. If the tool already has it, the first reason is retained.
     pub(crate) fn add(&mut self, class: ToolClass, reason: &str) {
         use ToolClass::{Destroy, Execute, Money, Read, Write};
         if class == Read && self.is(Write) {
@@ -103,7 +103,7 @@ impl ClassifiedTool {
         }
     }
 
-    /// Adds all that another classification of the same tool says.
+    /// Merges in another classification of the same tool.
     pub(crate) fn merge(&mut self, other: &Self) {
         for class in &other.classes {
             self.add(*class, other.reason(*class));
@@ -168,7 +168,8 @@ fn annotations(tool: &DescribedTool, found: &mut ClassifiedTool) {
     }
 }
 
-/// What a read returns is private unless it comes from the web or its name says that it is public.
+/// Sets `untrusted` and `private`. The result of a read is private unless it comes from the web or
+/// the tool's name says that it is public.
 fn results(
     tool: &DescribedTool,
     (name, texts): (&SplitWords, &[SplitWords]),

@@ -21,7 +21,7 @@ use crate::document::{UnwritablePolicy, formatted, name_fault, push, set};
 
 /// A policy can list no more tools than this.
 const TOOLS_MAX: usize = 4096;
-/// Names of top-level arguments that are kept for one tool.
+/// The most top-level argument names that are tracked for one tool.
 const NAMES_MAX: usize = 128;
 const NAME_BYTES_MAX: usize = 128;
 /// Methods other than `tools/call` that a policy can allow.
@@ -32,22 +32,20 @@ const METHODS: &str = "completion/complete prompts/get prompts/list resources/li
 /// What is known of a call's arguments.
 #[derive(Clone, Copy, Debug)]
 pub enum KnownArguments<'a> {
-    /// The arguments, or that there were none.
+    /// The arguments, or `None` if the call had none.
     Values(Option<Value<'a>>),
-    /// All top-level names.
+    /// Only the top-level argument names.
     Names(&'a [String]),
-    /// Not even that.
+    /// Neither values nor names.
     Nothing,
 }
 
 /// One allowed call of a tool.
 #[derive(Clone, Copy, Debug)]
 pub struct ObservedCall<'a> {
-    /// The tool.
     pub tool: &'a str,
-    /// The grant's ID, and the time in microseconds since the Unix epoch. Times must not go back.
+    /// The grant's ID, and the time in microseconds since the Unix epoch. Times must not decrease.
     pub made: Option<(&'a str, u64)>,
-    /// Its arguments.
     pub arguments: KnownArguments<'a>,
 }
 
@@ -58,7 +56,7 @@ pub struct LearnedPolicy {
     pub policy: String,
     /// How many calls it was learned from.
     pub calls: u64,
-    /// The margin on ranges and rates.
+    /// The margin by which ranges and rates were widened.
     pub margin_percent: u32,
     /// Ordered by name.
     pub tools: Vec<LearnedTool>,
@@ -69,7 +67,6 @@ pub struct LearnedPolicy {
 /// What was learned about one tool.
 #[derive(Clone, Debug, Serialize)]
 pub struct LearnedTool {
-    /// Its name.
     pub name: String,
     /// How many calls it had.
     pub calls: u64,
@@ -94,12 +91,12 @@ pub struct LearnedArgument {
 struct SeenTool {
     number: usize,
     calls: u64,
-    /// None once they are not all known.
+    /// The top-level argument names. `None` once any of them is unknown or cannot be listed.
     names: Option<BTreeSet<String>>,
     arguments: SeenArgument,
 }
 
-/// Takes calls one by one, and then writes the policy.
+/// Accumulates observed calls, and then writes the policy.
 #[derive(Debug, Default)]
 pub struct Learner {
     tools: BTreeMap<String, SeenTool>,
@@ -111,7 +108,7 @@ pub struct Learner {
 }
 
 impl Learner {
-    /// Takes an allowed request that is not a tool call.
+    /// Records an allowed request that is not a tool call.
     pub fn method(&mut self, method: &str) {
         self.calls += 1;
         match METHODS.split(' ').find(|known| *known == method) {
@@ -120,7 +117,7 @@ impl Learner {
         }
     }
 
-    /// Takes an allowed tool call.
+    /// Records an allowed tool call.
     pub fn call(&mut self, call: ObservedCall<'_>) {
         self.calls += 1;
         let number = self.tools.len();
@@ -162,7 +159,7 @@ impl Learner {
         }
     }
 
-    /// The policy. Ranges and rates are widened by the margin.
+    /// Writes the policy. Ranges and rates are widened by the margin.
     pub fn finish(self, margin_percent: u32) -> Result<LearnedPolicy, UnwritablePolicy> {
         let (mut entries, mut tools, mut left_out) = (Map::new(), Vec::new(), self.left_out);
         for (name, tool) in &self.tools {

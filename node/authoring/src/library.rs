@@ -1,5 +1,5 @@
-//! Ready policies for widely used servers. Each file in `library/` has the classes of one release's
-//! tools, rules for their arguments, and test cases.
+//! Ready-made policies for widely used servers. Each file in `library/` has the classes of one
+//! release's tools, rules for their arguments, and test cases.
 
 pub(crate) mod rule;
 
@@ -34,7 +34,7 @@ static ENTRIES: LazyLock<Vec<LibraryEntry>> = LazyLock::new(|| {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LibraryEntry {
-    /// The name that commands take.
+    /// The name by which commands select this entry.
     pub name: String,
     /// The product's name.
     pub title: String,
@@ -42,13 +42,13 @@ pub struct LibraryEntry {
     pub package: String,
     /// The release whose tools are listed.
     pub version: String,
-    /// What the policy does not protect against, or what to adapt.
+    /// Risks that the policy does not cover, and hints for adapting it.
     #[serde(default)]
     pub notes: Vec<String>,
     tools: BTreeMap<String, LibraryTool>,
     #[serde(default)]
     rules: Vec<LibraryRule>,
-    /// In the format of `tollbook policy test`.
+    /// Test cases, in the format of `tollbook policy test`.
     pub cases: Vec<Value>,
 }
 
@@ -103,8 +103,9 @@ impl LibraryEntry {
         Self::all().iter().find(is_its)
     }
 
-    /// The entry with the most of these tools, if it has more than half of them. Names alone count
-    /// only if they are also most of the entry's, and more than two.
+    /// The entry that shares the most tool names with this list, if it covers more than half of the
+    /// list. Unless a fingerprint matches too, the shared names must be more than two, and more
+    /// than half of the entry's.
     pub(crate) fn closest(tools: &[DescribedTool]) -> Option<&'static Self> {
         let score = |entry: &Self| {
             let shared = tools
@@ -152,7 +153,8 @@ impl LibraryEntry {
         (tool, &self.rules)
     }
 
-    /// None if the entry has no tool of this name.
+    /// The entry's classes and rules for a tool, plus the classifier's classes if the definition
+    /// has changed. `None` if the entry has no tool of this name.
     pub(crate) fn review(&'static self, tool: &DescribedTool) -> Option<KnownTool> {
         let own = self.tools.get(tool.name())?;
         let mut known = self.known(tool.name(), own);

@@ -30,7 +30,7 @@ pub enum ToolTreatment {
 }
 
 impl ToolTreatment {
-    /// A few words for a table.
+    /// A short label for table output.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -105,7 +105,7 @@ fn render(
     entry: Option<&LibraryEntry>,
     read_only: bool,
 ) -> Result<Recommendation, UnwritablePolicy> {
-    // Of two tools with one name, nobody can say which one a call reaches.
+    // If two tools share a name, a call may reach either, so their classes are merged.
     let mut by_name = BTreeMap::<String, KnownTool>::new();
     for (tool, rules) in tools {
         let known = by_name.entry(tool.name.clone());
@@ -136,7 +136,8 @@ fn render(
         server.unwrap_or_default()
     );
     let mut document = json!({"version": "1", "description": description, "default": "deny"});
-    // A name that causes a warning is disguised or looks like another. The default denies it.
+    // A name that causes a warning is disguised or resembles another. Remove its entry, so that the
+    // default denies it.
     loop {
         set(&mut document, "tools", entries.clone());
         let policy = formatted(&document)?;
@@ -245,7 +246,7 @@ fn approval_rules(tool: &ClassifiedTool, treatment: ToolTreatment) -> Vec<Value>
                 (false, true) => "This tool deletes or overwrites data, so it needs approval.",
                 (false, false) => "This tool handles credentials, so it needs approval.",
             };
-            // A call either has arguments or has none.
+            // One rule for calls with arguments and one for calls without; together they match all.
             let always = [true, false].map(|has| [condition("args", "exists", has)]);
             always.iter().map(|when| ask(when, why)).collect()
         }

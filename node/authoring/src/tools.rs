@@ -36,10 +36,10 @@ pub enum ToolsFileError {
     /// The message has the line and the column.
     #[error("it is not valid JSON: {0}")]
     Json(serde_json::Error),
-    /// Some other JSON document.
+    /// Valid JSON that has no tool array.
     #[error("it has no array `tools`; save the server's response to `tools/list`")]
     Foreign,
-    /// Counted from 0.
+    /// The tool at this zero-based index has no name.
     #[error("`tools[{0}]` has no `name`; each tool must be an object with a name")]
     Unnamed(usize),
 }
@@ -96,7 +96,6 @@ impl DescribedTool {
         }
     }
 
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name

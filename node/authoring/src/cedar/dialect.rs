@@ -30,7 +30,7 @@ const CONTEXT_GROUPS: [&str; 6] = [
     "system",
 ];
 
-/// How a set of policies was read.
+/// How the tools and arguments in a set of policies were interpreted.
 #[derive(Default)]
 pub(super) struct CedarDialect {
     /// Whether its actions are plain tool names, as in `Action::"refund"`.

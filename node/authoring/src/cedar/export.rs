@@ -12,7 +12,7 @@ use super::schema::{self, CedarType};
 use super::{SEPARATOR, TranslationNote, placed, to_cedar};
 use crate::tools::DescribedTool;
 
-/// What makes a tool's calls depend on more than their arguments, or changes their results.
+/// Fields of a tool's entry that Cedar cannot express, each with the feature's name for the note.
 const STATEFUL: [(&str, &str); 3] = [
     ("limits", "rate limits and quotas"),
     ("results", "response filtering"),
@@ -35,9 +35,8 @@ pub struct ExportOptions<'a> {
 /// The translation of a policy.
 #[derive(Clone, Debug)]
 pub struct CedarExport {
-    /// The Cedar policies.
     pub policies: String,
-    /// Their schema, in Cedar's own syntax.
+    /// The schema for the policies, in Cedar's own syntax.
     pub schema: String,
     /// How many tools are permitted.
     pub permitted: usize,

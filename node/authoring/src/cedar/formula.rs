@@ -10,19 +10,19 @@ use crate::document::{condition, push};
 /// A formula with more clauses counts as false.
 const CLAUSES_MAX: usize = 256;
 
-/// That a condition is true, or that it is false. An indeterminate one is neither.
+/// Asserts that a condition is true, or that it is false. An indeterminate condition is neither.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SureTest {
     path: String,
     op: &'static str,
-    /// As JSON.
+    /// The condition's value, as JSON text.
     value: String,
     holds: bool,
 }
 
 type Clause = BTreeSet<SureTest>;
 
-/// No clause is true, and an empty clause is false.
+/// A conjunction of clauses. A formula without clauses is true; an empty clause makes it false.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Formula {
     clauses: BTreeSet<Clause>,
@@ -45,7 +45,7 @@ impl Formula {
         }
     }
 
-    /// The argument is there, and the condition is true.
+    /// True if the argument is present and the condition is true.
     pub(super) fn holds(path: &str, op: &'static str, value: &Value) -> Self {
         let (path, value) = (path.to_owned(), value.to_string());
         Self::of(SureTest {
@@ -56,7 +56,7 @@ impl Formula {
         })
     }
 
-    /// The condition is false, which it also is if the argument is missing.
+    /// True if the condition is false, which includes a missing argument.
     pub(super) fn fails(path: &str, op: &'static str, value: &Value) -> Self {
         let (path, value) = (path.to_owned(), value.to_string());
         Self::of(SureTest {
@@ -82,9 +82,9 @@ impl Formula {
         }
     }
 
-    /// Adds a clause, unless a part of it is a clause already or it is always met.
+    /// Adds a clause, unless an existing clause is a subset of it or it is always met.
     fn add(&mut self, clause: Clause) {
-        // A deeper path is indeterminate if something on the way is no object.
+        // Only for top-level paths: a deeper path is indeterminate if a parent is not an object.
         let is_always_met = clause.iter().any(|test| {
             test.op == "exists"
                 && tollbook_policy::path_parts(&test.path).is_some_and(|it| it.len() == 1)
@@ -181,7 +181,8 @@ impl SureTest {
         condition(&self.path, self.op, self.value())
     }
 
-    /// The same in terms of conditions that are false, since `deny_if` has only those.
+    /// Rewrites this test using only conditions that must be false, since `deny_if` can express
+    /// only those.
     fn as_failures(&self, is_required: bool) -> Formula {
         if !self.holds {
             return Formula::of(self.clone());

@@ -18,12 +18,12 @@ use crate::document::{UnwritablePolicy, formatted, name_fault, set};
 
 /// The largest text that is read.
 pub const CEDAR_BYTES_MAX: usize = 1 << 20;
-/// Expressions that are translated for all tools together.
+/// The limit on expressions translated, summed over all tools.
 const STEPS_MAX: usize = 500_000;
 const GATEWAY: &str = "AgentCore::Gateway";
 /// The groups that every tool belongs to.
 const ALL_TOOLS: [&str; 2] = ["CallTool", "Mcp"];
-/// Cedar policies permit only tools.
+/// MCP methods that an imported policy denies, because Cedar policies permit only tool calls.
 const OTHER_METHODS: [&str; 5] = [
     "completion/*",
     "prompts/*",
@@ -32,7 +32,7 @@ const OTHER_METHODS: [&str; 5] = [
     "tasks/*",
 ];
 
-/// Which part of the Cedar policies is wanted. Each is needed only if they name several.
+/// Selects the target and gateway to import. Each is needed only if the policies name several.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ImportOptions<'a> {
     /// The target, which is one server.
@@ -46,7 +46,7 @@ pub struct ImportOptions<'a> {
 pub struct CedarImport {
     /// The policy's text.
     pub policy: String,
-    /// What it denies although the original may allow it, and which names are doubtful.
+    /// Notes on calls that are denied although the original may allow them, and on doubtful names.
     pub notes: Vec<TranslationNote>,
     /// The fields of `context` outside `context.input` that were read as a tool's arguments.
     pub context_arguments: Vec<String>,
@@ -58,10 +58,10 @@ pub enum CedarError {
     /// The text is not Cedar.
     #[error("line {}, column {}: {}", .0.line, .0.column, .0.message)]
     Syntax(TranslationNote),
-    /// There is nothing in it.
+    /// The text contains no policy.
     #[error("it has no `permit` or `forbid` policy")]
     Empty,
-    /// Over a limit.
+    /// The input exceeds the size or complexity limit.
     #[error("it is larger than 1 MiB, or has too many policies for each tool; split it by target")]
     Large,
     /// The options do not select one target or gateway.
@@ -69,7 +69,7 @@ pub enum CedarError {
     Choice {
         /// `target` or `gateway`.
         flag: &'static str,
-        /// Those that the policies name.
+        /// The targets or gateways that the policies name.
         names: Vec<String>,
     },
     /// The result is not a valid policy.
@@ -88,13 +88,13 @@ struct RequestScope<'a> {
     action: Option<&'a str>,
 }
 
-/// What the policies name.
+/// The entities that the policies mention.
 #[derive(Default)]
 struct NamedEntities<'p> {
     principals: BTreeSet<&'p str>,
     gateways: BTreeSet<&'p str>,
     targets: BTreeSet<&'p str>,
-    /// With the offset of the first mention.
+    /// Each action with the byte offset of its first mention.
     actions: BTreeMap<&'p str, usize>,
 }
 
@@ -169,7 +169,7 @@ pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, Ced
     })
 }
 
-/// The option, or else the only one that the policies name.
+/// Returns the target or gateway given as an option, or else the only one that the policies name.
 fn chosen<'a>(
     flag: &'static str,
     option: Option<&'a str>,
@@ -310,7 +310,8 @@ impl<'a> RequestScope<'a> {
 
 /// Translates all policies for one tool after another.
 struct SetTranslation<'p> {
-    /// Each policy with its size, by the action that its scope names, or under none.
+    /// Each policy with its size, keyed by the action that its scope names (`None` if it names
+    /// none).
     by_action: BTreeMap<Option<&'p str>, Vec<(&'p CedarPolicy, usize)>>,
     steps: usize,
     notes: Vec<(usize, String)>,
@@ -348,7 +349,7 @@ impl<'p> SetTranslation<'p> {
         }
     }
 
-    /// When some `permit` surely applies, and surely no `forbid` does.
+    /// The formula under which some `permit` surely applies and surely no `forbid` does.
     fn allowed(&mut self, scope: RequestScope<'p>) -> Result<Formula, CedarError> {
         let (mut permitted, mut not_forbidden) =
             (Formula::constant(false), Formula::constant(true));
@@ -380,7 +381,7 @@ impl<'p> SetTranslation<'p> {
         Ok(permitted.and(&not_forbidden))
     }
 
-    /// None if no call is allowed.
+    /// Converts the formula to a tool's rules. `None` if no call is allowed.
     fn rules(&mut self, allowed: &Formula, at: usize) -> Option<Value> {
         let rules = (!allowed.is_false()).then(|| allowed.rules());
         if allowed.is_cut || rules == Some(None) {

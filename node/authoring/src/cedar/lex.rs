@@ -1,6 +1,6 @@
 //! Splits Cedar into tokens.
 
-/// Longer signs come first.
+/// Operators and punctuation. Longer ones come first, so that the longest match wins.
 const SIGNS: [&str; 25] = [
     "::", "==", "!=", "<=", ">=", "&&", "||", "(", ")", "[", "]", "{", "}", ",", ";", ".", "<",
     ">", "!", "+", "-", "*", "@", ":", "?",

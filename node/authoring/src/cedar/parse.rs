@@ -3,7 +3,7 @@
 
 use super::lex::{CedarSyntaxError, CedarToken, tokens, unescaped};
 
-/// Expressions inside each other, and accesses after each other.
+/// The maximum depth of nested expressions and of chained field accesses.
 const DEPTH_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub(super) enum ExprForm {
     Is(Box<CedarExpr>, String),
     /// A comparison, `in`, a function, or a method with its receiver first.
     Apply(String, Vec<CedarExpr>),
-    /// Valid, but without a counterpart.
+    /// Valid Cedar that has no counterpart in a policy. The text names the construct.
     Other(&'static str),
 }
 
@@ -45,7 +45,7 @@ pub(super) struct CedarPolicy {
 }
 
 struct CedarParser<'t> {
-    /// The next one last.
+    /// The remaining tokens in reverse order, so that `pop` returns the next one.
     tokens: Vec<(usize, CedarToken<'t>)>,
     depth: usize,
 }

@@ -13,8 +13,8 @@ pub(super) fn regex_of(parts: &[String]) -> String {
     format!("{start}{inner}{end}")
 }
 
-/// Patterns of which one matches exactly if the expression does. The expression may have anchors,
-/// literal text, `(?s:.*)`, and one group of literal alternatives.
+/// Converts a regular expression to `like` patterns: it matches exactly when one of them does. The
+/// expression may have anchors, literal text, `(?s:.*)`, and one group of literal alternatives.
 pub(super) fn likes_of(regex: &str) -> Option<Vec<String>> {
     let (start, mut rest) = regex
         .strip_prefix('^')
@@ -58,7 +58,7 @@ pub(super) fn likes_of(regex: &str) -> Option<Vec<String>> {
     }
 }
 
-/// The literal text at the start as part of a pattern, and the rest.
+/// Splits off the leading literal text. Returns it escaped for a `like` pattern, and the rest.
 fn literal(regex: &str) -> Option<(String, &str)> {
     let (mut text, mut chars) = (String::new(), regex.chars());
     loop {

@@ -59,8 +59,8 @@ impl CedarType {
         }
     }
 
-    /// The type at a path. Where it is still unknown, it becomes `guess`. None if the path does not
-    /// fit the types, or if two fields on the way differ only in case.
+    /// The type at a path. If it is still unknown, it is set to `guess`. `None` if the path does
+    /// not fit the types, or if two fields along the path differ only in case.
     pub(super) fn at(&mut self, path: &[PathPart], guess: Self) -> Option<Self> {
         let Some((step, rest)) = path.split_first() else {
             if *self == Self::Unknown {

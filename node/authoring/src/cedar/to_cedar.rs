@@ -18,7 +18,7 @@ const RESERVED: [&str; 10] = [
 #[derive(Debug)]
 pub(super) struct CedarTest {
     pub(super) text: String,
-    /// It also denies the value of its bound, because Cedar sees only four decimals.
+    /// The test also denies the bound's own value, because Cedar sees only four decimals.
     pub(super) excludes_bound: bool,
 }
 
@@ -35,7 +35,8 @@ pub(super) fn field(object: &str, key: &str) -> (String, String) {
     }
 }
 
-/// `holds`: the condition must be true, as under `require`, and not false, as under `deny_if`.
+/// Translates one condition. With `holds`, the test requires the condition to be true (`require`);
+/// otherwise it requires it to be false (`deny_if`).
 pub(super) fn translate(
     condition: Value<'_>,
     holds: bool,
@@ -205,7 +206,7 @@ fn comparison(argument: &str, kind: &CedarType, op: &str, value: Value<'_>) -> O
     })
 }
 
-/// For a path that ends in `[*]`. Under `require`, an empty array fails.
+/// The test for a path that ends in `[*]`. Under `require`, an empty array fails.
 fn every(
     argument: &str,
     kind: &CedarType,

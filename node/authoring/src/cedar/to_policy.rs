@@ -43,7 +43,7 @@ impl SureResults {
         Self::exact(Formula::constant(false), Formula::constant(false))
     }
 
-    /// Of a comparison, which fails in Cedar if the argument is missing.
+    /// The results of a comparison. Its evaluation fails in Cedar if the argument is missing.
     fn comparison(path: &str, op: &'static str, value: &Value) -> Self {
         let other = opposite(op).unwrap_or(op);
         Self {
@@ -90,7 +90,7 @@ impl SureResults {
 /// Decides a test of the principal, the action or the resource, if it can be decided.
 pub(super) type ScopeTest<'a> = &'a dyn Fn(&CedarExpr) -> Option<bool>;
 
-/// Adds to `notes` what has no counterpart, with its offset.
+/// Translates an expression. Each part without a counterpart is added to `notes` with its offset.
 pub(super) fn translate(
     expr: &CedarExpr,
     scope: ScopeTest<'_>,
@@ -257,7 +257,7 @@ fn relation(name: &str, left: &CedarExpr, right: &CedarExpr) -> Option<SureResul
     if matches!(name, "contains" | "containsAll" | "containsAny") {
         return membership(name, left, right);
     }
-    // Each with the operator for an argument on the left, and on the right.
+    // Each Cedar operator, with the policy operator for an argument on its left and on its right.
     let operators = [
         ("==", "eq", "eq"),
         ("!=", "neq", "neq"),
@@ -305,7 +305,7 @@ fn decimal_comparison(path: &str, op: &'static str, constant: &CedarExpr) -> Opt
             .bytes()
             .all(|it| it.is_ascii_digit() || b"-.".contains(&it));
     let bound = ten_thousandths(text).filter(|_| function == "decimal()" && is_plain)?;
-    // More digits would not survive the way through a floating-point number.
+    // More digits would be lost in the conversion to a floating-point number.
     (bound.unsigned_abs() < 10_u64.pow(15) - 1).then_some(())?;
     let (op, bound) = match op {
         "lt" if bound <= 0 => ("lte", bound - 1),

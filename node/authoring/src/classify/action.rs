@@ -1,5 +1,5 @@
-//! What a verb and its object can do. The same rules read a tool's name, each sentence of its
-//! description, and each operation that an argument selects.
+//! Classifies an action, which is a verb and its object. The same rules apply to a tool's name,
+//! each sentence of its description, and each operation that an argument selects.
 
 use self::NounPlace::{Anywhere, Last};
 use super::ToolClass::{Destroy, Execute, Money, Send};
@@ -7,7 +7,7 @@ use super::vocabulary::WordList;
 use super::words::SplitWords;
 use super::{ClassifiedTool, ToolClass, vocabulary as known};
 
-/// The most verbs in a list, and the most words in an object, that are read.
+/// At most this many verbs of a list, and words of an object, are considered.
 const WORDS_MAX: usize = 8;
 
 /// Where an action was found.
@@ -18,11 +18,11 @@ pub(super) enum ActionSource {
     Operation,
 }
 
-/// Where an object must have the noun.
+/// Where in the object the noun must occur.
 #[derive(Clone, Copy)]
 enum NounPlace {
     Anywhere,
-    /// `create_pipeline_comment` creates a comment and no pipeline.
+    /// Only as the last word: `create_pipeline_comment` creates a comment, not a pipeline.
     Last,
 }
 

@@ -13,7 +13,7 @@ struct ToolArgument<'s> {
     /// In lower case, without separators.
     name: String,
     schema: &'s Value,
-    /// How many properties it is inside of.
+    /// The nesting depth; 0 for a top-level property.
     depth: usize,
 }
 
@@ -70,7 +70,7 @@ impl<'s> ToolArguments<'s> {
         &self.words
     }
 
-    /// Whether the caller chooses a URL.
+    /// The name of a top-level argument with which the caller chooses a URL.
     pub(super) fn url(&self) -> Option<&str> {
         let is_url = |it: &&ToolArgument<'_>| {
             matches!(
@@ -122,7 +122,7 @@ impl<'s> ToolArguments<'s> {
             .or_else(|| Some(path?.name.clone()))
     }
 
-    /// The operations that an argument selects, each with the name as its object.
+    /// The operations that an argument selects, each with the end of the tool's name as its object.
     pub(super) fn actions(&self, name: &SplitWords) -> Vec<SplitWords> {
         // A longer word is in no list, and would be copied for each operation.
         let object = name.0.iter().skip(name.0.len().saturating_sub(2));
@@ -134,7 +134,7 @@ impl<'s> ToolArguments<'s> {
             .collect()
     }
 
-    /// Finds arguments that choose an operation or hold a program, whatever the name says.
+    /// Adds classes for arguments that choose an operation or hold code, whatever the tool's name.
     pub(super) fn operations(
         &self,
         name: &SplitWords,
@@ -212,7 +212,7 @@ impl<'s> ToolArguments<'s> {
         }
     }
 
-    /// Finds what else the arguments let a caller do.
+    /// Adds the remaining classes that the arguments imply.
     pub(super) fn effects(
         &self,
         name: &SplitWords,

@@ -24,7 +24,7 @@ fn says(word: &str) -> String {
     format!("its description says `{word}`")
 }
 
-/// Whether the word is one of these verbs, or its third person.
+/// Whether the word is one of these verbs, in its plain form or its `-s` form.
 fn is_among(word: &str, verbs: &str) -> bool {
     let stem = word.strip_suffix("ies").map(|stem| format!("{stem}y"));
     let forms = [
@@ -43,7 +43,7 @@ fn predicate(sentence: &SplitWords) -> Option<(&str, impl Iterator<Item = &str>)
     Some((verb, words))
 }
 
-/// What the sentences say that the tool does.
+/// The actions that the sentences attribute to the tool.
 pub(super) fn actions(sentences: &[SplitWords]) -> impl Iterator<Item = SplitWords> {
     sentences.iter().flat_map(|sentence| {
         let lead_ins = sentence.iter().take_while(|word| is_lead_in(word)).count();
@@ -59,7 +59,7 @@ pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut Cla
         .iter()
         .next()
         .filter(|word| !known::READ_VERBS.has(word) && !known::READ_NOUNS.has_noun(word));
-    // In `user_get` it is a noun.
+    // In `user_get`, the first word is a noun.
     let first = first.filter(|_| {
         !name
             .iter()
@@ -89,7 +89,7 @@ pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut Cla
         let is_code = |word: &&str| {
             known::EXECUTE.has_noun(word) || *word == "code" || (is_doubtful && *word == "query")
         };
-        // A tool that reads may say which command it runs for that, as in "runs the SHOW command".
+        // A read-only tool may name the command that it uses, as in "runs the SHOW command".
         let object = rest
             .into_iter()
             .take(4)
@@ -138,7 +138,7 @@ pub(super) fn secrets(sentences: &[SplitWords], found: &mut ClassifiedTool) {
     }
 }
 
-/// Finds what else a tool that changes something can do.
+/// Adds the remaining classes of a tool that changes something.
 pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut ClassifiedTool) {
     if !found.is(Write) {
         return;

@@ -19,7 +19,7 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     let mut verbs = name
         .iter()
         .skip_while(|word| reads.is_some() && !is_link(word));
-    // So is the middle one in `get_project_update_by_id`.
+    // In `get_project_update_by_id`, `update` is a noun because it follows `get`.
     let got = name
         .iter()
         .position(|word| matches!(word, "get" | "describe"));
@@ -42,7 +42,7 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     let is_plain = name.iter().all(str::is_ascii);
     let last = name.iter().next_back();
     let noun = last.filter(|word| known::READ_NOUNS.has_noun(word));
-    // After an unknown word, as in `frob_latest`, an adjective says nothing.
+    // An adjective counts only as the first word: `frob_latest` is not known to be a read.
     let first = name.iter().next();
     let noun = noun.or_else(|| first.filter(|word| known::READ_ADJECTIVES.has(word)));
     let pair = name.find_pair(known::READ_PAIRS);

@@ -20,7 +20,7 @@ impl WordList {
         self.get(word).is_some()
     }
 
-    /// The listed form of a word, of its plural or of its third person.
+    /// The listed form of a word, which may have a plural or verb ending (`-s`, `-es`, `-ies`).
     pub(super) fn stem(&self, word: &str) -> Option<&'static str> {
         let mut forms = ["", "s", "es"].into_iter();
         forms
@@ -74,7 +74,7 @@ list!(
      utilisation utilization version weather"
 );
 list!(
-    /// Verbs that change something, wherever they stand in a name.
+    /// Verbs that change something, at any position in a name.
     WRITE_VERBS,
     "abandon accept ack acknowledge activate add adjudicate adjust adopt allocate allow \
      allowlist alter amend annotate append apply approve assign associate assume attach \
@@ -137,13 +137,13 @@ list!(
      rescind reset retire retract rewind rollback scrap scrub signout squash unenroll yank zap"
 );
 list!(
-    /// Two words that destroy.
+    /// Word pairs that mean destruction.
     DESTROY_PAIRS,
     "array_pop close_all close_position hang_up list_pop log_out logout_all logout_user pop_item \
      power_off queue_pop set_pop shut_down sign_out tear_down"
 );
 list!(
-    /// Words for running what the caller writes.
+    /// Words for running caller-supplied code.
     EXECUTE,
     "apex applescript bash cli cmd command cql cypher ddl deploy dml eval evaluate exec execute \
      generic graphql gremlin groovy interpreter invoke javascript js ksql lua migration \
@@ -157,7 +157,7 @@ list!(
      submit trigger"
 );
 list!(
-    /// What can be run.
+    /// Nouns for things that can be run.
     RUNNABLE,
     "action actor agent api automation binary build cell cli code collection command container \
      dag endpoint executable flow function image job kernel lambda macro method migration module \
@@ -183,7 +183,7 @@ list!(
      tweet"
 );
 list!(
-    /// What reaches others when it is created.
+    /// Nouns for things that reach others when they are created.
     SENT,
     "email gist invitation mail message notification post sms tweet webhook"
 );
@@ -220,7 +220,7 @@ list!(
      passcode passphrase passwd password presigned secret totp"
 );
 list!(
-    /// Two words for credentials.
+    /// Word pairs for credentials.
     SECRET_PAIRS,
     "access_key access_token account_key admin_key api_key api_token app_key auth_token \
      backup_code bearer_token bot_token client_key connection_string connection_uri \
@@ -242,7 +242,7 @@ list!(
      tavily timezone weather web wikipedia"
 );
 list!(
-    /// What outsiders can write into.
+    /// Nouns for content that outsiders can write to.
     OUTSIDE_TEXT,
     "attachment block channel chat code comment commit content diff discussion doc document \
      documentation email event feedback file gmail inbox internet invite issue log mail merge \
@@ -250,7 +250,7 @@ list!(
      snapshot thread ticket transcript tweet url web webpage website"
 );
 list!(
-    /// Two words that always mean money.
+    /// Word pairs that always mean money.
     MONEY_PAIRS,
     "amend_order buy_order cancel_order confirm_order create_order credit_note edit_order \
      gift_card issue_card journal_entry limit_order manual_journal market_order modify_order \
@@ -259,7 +259,7 @@ list!(
      virtual_card"
 );
 list!(
-    /// What loses its work when it is stopped.
+    /// Nouns for things that lose their work when they are stopped.
     STOPPABLE,
     "app application build cluster command container crawl database deployment droplet emulator \
      execution experiment guest instance job kernel machine node pipeline pod process program \
@@ -293,19 +293,19 @@ list!(
      store trigger"
 );
 list!(
-    /// How the name of an argument ends that holds something to run.
+    /// Last words of the names of arguments that hold something to run.
     PROGRAM_ARGUMENTS,
     "additionalargs argv cliargs cloudinit cmd cmdline command commandargs commands dockerfile \
      entrypoint extraargs handlers hcl jsonnet keystrokes manifest playbook script scriptfile \
      scriptpath sourcecode sql stdin userdata yaml"
 );
 list!(
-    /// What happens to data, as in "will be deleted".
+    /// Participles that describe data loss, as in "will be deleted".
     LOSSES,
     "deleted destroyed dropped erased overwritten purged replaced terminated wiped"
 );
 list!(
-    /// How the name of an argument ends that says where to save a download.
+    /// Last words of the names of arguments that say where to save a download.
     PLACE_ARGUMENTS,
     "dest destination dir directory folder output"
 );
@@ -315,7 +315,7 @@ list!(
     "save saved written"
 );
 list!(
-    /// Where typed text is run.
+    /// Nouns for places that run typed text.
     TERMINALS,
     "console pane process pty repl session shell stdin terminal tmux tty"
 );
@@ -331,25 +331,25 @@ list!(
      update upload upsert"
 );
 list!(
-    /// What holds code that is run after it is defined.
+    /// Nouns for things that hold code which runs after they are defined.
     RUN_LATER,
     "automation breakpoint cron cronjob daemonset deployment function hook job lambda logpoint \
      pipeline playbook procedure resolver runbook runner sproc statefulset udf workflow workload"
 );
 list!(
-    /// What a provider bills from the time when it is ordered, in one word or two.
+    /// Words and word pairs for things that a provider bills from the time they are ordered.
     BILLED,
     "addon cluster create_server dedicated_host droplet flight gpu hotel instance license_seat \
      load_balancer machine node_pool nodepool phone_number register_domain reservation ride \
      shipment shipping_label virtual_machine vm vps warehouse"
 );
 list!(
-    /// What is replaced if it is written under a name that exists.
+    /// Nouns for things that are replaced when written under an existing name.
     OVERWRITTEN,
     "blob document file kv note object s3"
 );
 list!(
-    /// What loses its state when it is closed.
+    /// Nouns for things that lose their state when they are closed.
     ENDED,
     "account address browser call card channel client connection consumer device domain group \
      instance ip kernel meeting number organization position process query room sandbox session \
@@ -376,7 +376,7 @@ list!(
     "consolidate dedupe deduplicate merge"
 );
 list!(
-    /// What is lost when it is combined.
+    /// Nouns for records that are lost when they are combined.
     COMBINED,
     "account company contact customer duplicate entity lead organization people person profile \
      record ticket user"
@@ -409,7 +409,7 @@ list!(
      where which while with within without"
 );
 list!(
-    /// Two words for running what the caller writes.
+    /// Word pairs for running caller-supplied code or requests.
     EXECUTE_PAIRS,
     "api_call api_request browser_agent browser_task browser_use call_operation computer_use \
      custom_request http_request make_request raw_query raw_request rest_call rest_request \
@@ -433,7 +433,7 @@ list!(
     "empty replace restore"
 );
 list!(
-    /// Words that show that nothing stays of what is replaced.
+    /// Words that show that a replacement is total.
     WHOLES,
     "all backup content entire existing snapshot trash whole"
 );
@@ -448,24 +448,25 @@ list!(
     "bridge buy convert exchange fund place purchase redeem sell send swap transfer withdraw"
 );
 list!(
-    /// One word or two for tools that contact the host that the caller names.
+    /// Words and word pairs for tools that contact a host that the caller names.
     PROBES,
     "curl dig dns_lookup dns_query dns_resolve fetch nslookup ping port probe reachability ssl \
      tls traceroute whois"
 );
 list!(
-    /// Verbs that leave little doubt. With any other, more verbs of the description count.
+    /// Verbs that clearly only read. If a name has none of them, more of the description's verbs
+    /// count as changes.
     PLAIN_READ_VERBS,
     "count describe fetch find get list lookup query read retrieve search show view"
 );
 list!(
-    /// Verbs of change with which a description can also say how a tool reads.
+    /// Verbs of change that a description may also use to explain how a tool reads.
     HARMLESS_IN_TEXT,
     "accept adjust confirm connect generate import login make navigate persist provide start \
      unlike"
 );
 list!(
-    /// Two words that only read.
+    /// Word pairs that only read.
     READ_PAIRS,
     "am_i connection_test test_auth test_connection test_connectivity"
 );
@@ -482,7 +483,7 @@ list!(
      repository rollback sns sort sql step tab ticket topic webhook work z"
 );
 list!(
-    /// Verbs whose amount is no money.
+    /// Verbs whose `amount` argument is not money.
     GESTURES,
     "decr decrement drag incr increment scroll swipe zoom"
 );
@@ -497,7 +498,7 @@ list!(
     "close end stop"
 );
 list!(
-    /// What can be ended without a loss.
+    /// Nouns for things that can be ended without a loss.
     HARMLESS_TO_END,
     "alert case codegen conversation date dialog discussion document file incident issue log \
      milestone monitoring page playback poll pr profiling record recording request tab thread \
@@ -509,7 +510,7 @@ list!(
     "write"
 );
 list!(
-    /// What is added to, and not replaced.
+    /// Words that show that a write adds data and replaces none.
     APPENDED,
     "comment event log lp message metric point preview validate"
 );
@@ -525,19 +526,19 @@ list!(
      result scan search set simulation stop update upsert"
 );
 list!(
-    /// Words that say what a result has.
+    /// Words that introduce the contents of a result.
     RETURNS,
     "contain contains decrypt decrypts expose exposes fetch fetches get gets include includes \
      including retrieve retrieves return returns reveal reveals"
 );
 list!(
-    /// Words with which a sentence does not say that a result has credentials.
+    /// Words that stop a sentence from counting as a claim that a result has credentials.
     HIDDEN,
     "env environment excluded excluding hidden masked never no not omitted redacted require \
      required requires without"
 );
 list!(
-    /// Words that end what a result has.
+    /// Words that end the description of a result's contents.
     AFTER_RESULT,
     "about against associated based by for from in of on that using via where while whose"
 );
@@ -547,12 +548,12 @@ list!(
     "install"
 );
 list!(
-    /// What is code when it is installed.
+    /// Nouns for installable code.
     INSTALLED,
     "chart dependency extension helm library module npm package pip plugin"
 );
 list!(
-    /// Two words of tools whose query is SQL.
+    /// Word pairs that show that a tool's query is SQL.
     TABLE_CHANGES,
     "alter_table create_index create_table create_view"
 );

@@ -41,7 +41,7 @@ impl SplitWords {
         self.iter().find(|word| list.has(word))
     }
 
-    /// The first word or two for credentials.
+    /// The first word, or else word pair, that means credentials.
     pub(super) fn find_secret(&self) -> Option<String> {
         let word = self.find(known::SECRET).map(str::to_owned);
         word.or_else(|| self.find_pair(known::SECRET_PAIRS))
@@ -54,9 +54,9 @@ impl SplitWords {
     }
 }
 
-/// The sentences and list items of a text. A line that begins with a small letter continues the
-/// one before it, unless its first word destroys. A name such as `create_issue` at the start of a
-/// sentence is no verb.
+/// Splits a text into sentences and list items. A line that begins with a lower-case letter
+/// continues the previous line, unless its first word is a destructive verb. An identifier such as
+/// `create_issue` at the start of a sentence is skipped, because it is not a verb.
 pub(super) fn sentences(text: &str) -> Vec<SplitWords> {
     let mut joined = String::with_capacity(text.len());
     for line in text.lines().map(str::trim) {

@@ -1,4 +1,4 @@
-//! What has been seen at one place in a tool's arguments.
+//! Summarises the values seen at one path in a tool's arguments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +9,17 @@ use super::urls::{self, OriginChecks};
 /// The most values in a set, and origins in a list.
 pub(super) const VALUES_MAX: usize = 12;
 const ORIGINS_MAX: usize = 32;
-/// Longer values are text and not choices.
+/// Longer values count as free text, not as choices.
 const VALUE_BYTES_MAX: usize = 128;
 const KEY_BYTES_MAX: usize = 64;
 /// An object with more fields is a map of data.
 const FIELDS_MAX: usize = 128;
 const DEPTH_MAX: usize = 4;
-/// Places and argument names of all tools together.
+/// Limits on tracked paths and argument names, across all tools.
 const PLACES_MAX: usize = 20_000;
 const NAMES_MAX: usize = 100_000;
 
-/// What all tools share.
+/// The memory budget and the cache of origin checks, shared by all tools.
 #[derive(Debug, Default)]
 pub(super) struct LearningRoom {
     places: usize,
@@ -47,7 +47,7 @@ pub(super) struct SeenRange {
     pub(super) has_fractions: bool,
 }
 
-/// Why values are not kept as a set.
+/// Why an argument's values are not tracked as a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NoSet {
     Many,
@@ -58,13 +58,13 @@ pub(super) enum NoSet {
 
 #[derive(Debug, Default)]
 pub(super) struct SeenArgument {
-    /// Values that are not null, and how many of them are of each kind.
+    /// The number of non-null values. The next four fields count them by type.
     pub(super) count: u64,
     pub(super) strings: u64,
     pub(super) numbers: u64,
     pub(super) objects: u64,
     pub(super) arrays: u64,
-    /// As JSON.
+    /// The distinct values, as JSON text.
     pub(super) values: BTreeSet<Box<str>>,
     pub(super) no_set: Option<NoSet>,
     pub(super) range: Option<SeenRange>,
@@ -73,15 +73,15 @@ pub(super) struct SeenArgument {
     pub(super) origins: BTreeSet<Box<str>>,
     pub(super) urls: [u64; 2],
     pub(super) fields: BTreeMap<Box<str>, Self>,
-    /// Some fields or elements were not looked at.
+    /// Fields or elements are not tracked, because a limit was reached.
     pub(super) is_cut: bool,
     pub(super) elements: Option<Box<Self>>,
-    /// Of a tool's arguments: some calls are known only by name, so none is taken for mandatory.
+    /// Only on the root: some calls' values are unknown, so no argument is treated as mandatory.
     pub(super) has_unread_calls: bool,
 }
 
 impl SeenArgument {
-    /// Takes the arguments of a call. None is like an empty object.
+    /// Records the arguments of a call. `None` counts as an empty object.
     pub(super) fn add_arguments(&mut self, arguments: Option<Value<'_>>, room: &mut LearningRoom) {
         match arguments {
             Some(arguments) => self.add(arguments, 0, room),
@@ -203,8 +203,8 @@ impl SeenArgument {
         }
     }
 
-    /// A field that is not kept may differ from a kept one only in case, and a condition on the
-    /// kept one would then deny the call. So none is kept.
+    /// Stops tracking all fields and elements. An untracked field may differ from a tracked one
+    /// only in case, and a condition on the tracked field would then deny the call.
     fn cut(&mut self, room: &mut LearningRoom) {
         room.places = room
             .places

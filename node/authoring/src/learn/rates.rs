@@ -5,20 +5,20 @@ use std::collections::HashMap;
 const MINUTE_US: u64 = 60_000_000;
 const DAY_US: u64 = 24 * 60 * MINUTE_US;
 
-/// The counts of the current window. Windows are aligned to UTC, as those of limits are.
+/// The counts of the current window. Windows are aligned to UTC, like those of rate limits.
 #[derive(Debug, Default)]
 struct CurrentWindow {
     number: u64,
-    /// By tool and grant.
+    /// Call counts, keyed by tool number and grant number.
     counts: HashMap<(u32, u32), u32>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct PeakRates {
-    /// Numbers for the grants of the current day.
+    /// Maps each grant ID seen in the current day to a small number.
     grants: HashMap<Box<str>, u32>,
     windows: [CurrentWindow; 2],
-    /// By tool.
+    /// Peak calls per minute and per day, keyed by tool number.
     peaks: HashMap<usize, [u64; 2]>,
 }
 

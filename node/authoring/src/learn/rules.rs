@@ -1,4 +1,4 @@
-//! Turns what was seen of a tool's arguments into rules.
+//! Turns the observed arguments of a tool into rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,13 @@ const REPEATS_MIN: u64 = 4;
 const INTEGER_MAX: f64 = 9_007_199_254_740_991.0;
 const PATH_BYTES_MAX: usize = 512;
 const PATTERN_BYTES_MAX: usize = 4096;
-/// Last words of the names of arguments whose future values are new, or must not be in a policy.
+/// Last words of argument names whose values keep changing (`RUNNING`), or must not appear in a
+/// policy (`SECRET`).
 const RUNNING: &str = "id ids number timestamp time date ts since until offset cursor";
 const SECRET: &str = "password passwd passphrase secret token apikey api_key credential \
     authorization pin cvv cvc otp passcode ssn";
 
-/// One condition, as `require` has it and as `deny_if` has its opposite.
+/// One condition in two forms: `holds` for `require`, and its opposite `fails` for `deny_if`.
 struct LearnedCheck {
     holds: Option<(&'static str, Value)>,
     fails: (&'static str, Value),
@@ -184,7 +185,8 @@ impl RuleWriter {
         }
     }
 
-    /// Each bound moves outwards by the margin of its own size, and never across zero.
+    /// Widens each bound by the margin, as a fraction of the bound's magnitude, but never across
+    /// zero.
     fn range(&self, range: SeenRange) -> (Vec<LearnedCheck>, String) {
         let bound = |number: f64, outwards: f64| {
             // A fraction is rounded to six digits, which must not move it inwards.
@@ -194,7 +196,7 @@ impl RuleWriter {
             let moved = number + outwards * number.abs() * margin;
             let moved = if moved * number < 0.0 { 0.0 } else { moved };
             if range.has_fractions && number.abs() < 1e5 {
-                // So small a number may have been read as 0.
+                // A number this small may have been read as 0.
                 let moved = if moved.abs() < 1e-300 && number != 0.0 {
                     outwards * 1e-300
                 } else {
@@ -232,7 +234,8 @@ fn has_secret(text: &str) -> bool {
     found
 }
 
-/// None if a value would change on its way into the policy, as a number of 17 digits can.
+/// A check for one of the observed values. `None` if a value would change when written to the
+/// policy, as a number of 17 digits can.
 fn choices(seen: &SeenArgument) -> Option<(Vec<LearnedCheck>, String)> {
     let mut values = Vec::new();
     for raw in &seen.values {

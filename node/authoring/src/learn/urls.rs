@@ -9,7 +9,7 @@ use tollbook_policy::{Policy, Verdict};
 
 use crate::document::condition;
 
-/// Origins whose checks stay compiled.
+/// The most origins whose compiled checks are cached.
 const CHECKS_MAX: usize = 1024;
 const URL_BYTES_MAX: usize = 64 << 10;
 const HOST_BYTES_MAX: usize = 128;

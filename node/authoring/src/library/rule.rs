@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 
 use crate::document::{condition, set};
 
-/// The labels of recommended policies. All use the same, so that they protect each other.
+/// The data labels of recommended policies. All policies use the same names, so that data read from
+/// one server restricts sending through another.
 pub(crate) const UNTRUSTED: &str = "untrusted";
 pub(crate) const PRIVATE: &str = "private";
-/// How long an approval may take, with the repeated call.
+/// The time allowed for an approval and the repeated call together.
 pub(crate) const ASK_WITHIN: &str = "1h";
 
 /// The patterns that rules share, by name.
@@ -37,7 +38,7 @@ pub(crate) struct LibraryRule {
     arguments: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// What happens to a call that matches.
+/// The action for a call that matches the rule.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum LibraryAction {

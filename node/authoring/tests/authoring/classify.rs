@@ -1,4 +1,4 @@
-//! The classifier's accuracy on model-labelled tools, and what a server cannot talk it into.
+//! Tests the classifier's accuracy on model-labelled tools, and that a server cannot lower a class.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,9 @@ fn classes(tool: &Value) -> BTreeSet<ToolClass> {
     classify(&DescribedTool::new(tool.clone()).unwrap()).classes
 }
 
-/// Of how many tools, how many: dangerous ones got a dangerous class; other non-read ones got only
-/// `read`; read-only ones got more; other non-read ones got a dangerous class.
+/// Four pairs of count and total: dangerous tools that got a dangerous class; other non-read tools
+/// that got only `read`; read-only tools that got more; other non-read tools that got a dangerous
+/// class.
 fn accuracy(file: &str) -> [(usize, usize); 4] {
     let (servers, mut counts) = (servers(), [(0, 0); 4]);
     let is_dangerous = |classes: &str| {

@@ -36,7 +36,7 @@ fn stored(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
 }
 
-/// By the name of their files.
+/// The stored tool lists, keyed by file name.
 fn servers() -> BTreeMap<String, StoredServer> {
     let folders = [
         "tests/servers",
