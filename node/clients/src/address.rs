@@ -4,29 +4,29 @@ use std::ops::Range;
 
 use crate::sensitive::{is_secret, is_secret_path};
 
-/// An address, read as clients do, without changing a character of it.
+/// A URL, split as clients split it, without any normalization.
 pub(crate) struct EntryUrl<'a> {
-    /// `https`, in the letters that it is written in.
+    /// The scheme, in its original case.
     pub(crate) scheme: &'a str,
-    /// Without its port.
+    /// The host without its port.
     pub(crate) host: &'a str,
-    /// With its port, where it has one.
+    /// The host with its port, if it has one.
     pub(crate) host_and_port: &'a str,
-    /// In their order.
+    /// The secrets in the URL, from left to right.
     pub(crate) secrets: Vec<InAddress<'a>>,
 }
 
-/// A secret in an address.
+/// A secret in a URL.
 pub(crate) struct InAddress<'a> {
     /// `user`, `path` or `query.NAME`.
     pub(crate) at: String,
-    /// Where it stands in the text that was given.
+    /// Its byte range in the text that was parsed.
     pub(crate) place: Range<usize>,
     pub(crate) value: &'a str,
 }
 
 impl<'a> EntryUrl<'a> {
-    /// The first address in a text; none where there is no `://`.
+    /// The first URL in a text. `None` if there is no `://`.
     pub(crate) fn find(text: &'a str) -> Option<Self> {
         let (before, after) = text.split_once("://")?;
         let is_of_scheme = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');
@@ -78,14 +78,14 @@ impl<'a> EntryUrl<'a> {
         })
     }
 
-    /// Whether it leads to one of these hosts. One with a port means that port alone.
+    /// Whether it points to one of these hosts. A host with a port matches only that port.
     pub(crate) fn is_one_of(&self, hosts: &[&str]) -> bool {
         let names = [self.host, self.host_and_port];
         let is = |host: &&str| names.iter().any(|name| name.eq_ignore_ascii_case(host));
         hosts.iter().any(is)
     }
 
-    /// Whether it leads back to the machine that the client runs on.
+    /// Whether it points to the machine that the client runs on.
     pub(crate) fn is_this_machine(&self) -> bool {
         let host = self.host.to_ascii_lowercase();
         let loopback = host

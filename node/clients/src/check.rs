@@ -10,7 +10,7 @@ use crate::tree::TreeNode;
 /// Shorter secrets are not searched for in messages, where they would match ordinary words.
 const MASKED_CHARS_MIN: usize = 6;
 
-/// How the tokens of grants begin.
+/// The prefix of grant tokens.
 const TOKEN_PREFIX: &str = "tbg_";
 
 /// A kind of risk.
@@ -79,7 +79,6 @@ impl ClientRisk {
 /// One risk in one file. No field holds a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientFinding {
-    /// Its kind.
     pub risk: ClientRisk,
     /// Whether it is an error and not a warning.
     pub is_severe: bool,
@@ -87,15 +86,15 @@ pub struct ClientFinding {
     pub line: usize,
     /// The entry, such as `mcpServers.github`.
     pub entry: Option<String>,
-    /// What is wrong, and what to do.
+    /// Describes the risk and how to fix it.
     pub message: String,
 }
 
-/// What a check needs to know.
+/// The inputs of a check, besides the file.
 #[derive(Clone, Copy)]
 pub struct CheckContext<'a> {
-    /// The gateway's hosts, as the file was read with. Without any, an entry counts as the
-    /// gateway's if it looks like one that Tollbook wrote.
+    /// The gateway's hosts, the same as were passed to `read`. If there are none, an entry counts
+    /// as using the gateway if it looks like one that Tollbook wrote.
     pub gateways: &'a [&'a str],
     /// Names the dangerous tools of a package, if it is known and has any.
     pub dangerous_tools: &'a dyn Fn(&str) -> Option<String>,
@@ -164,7 +163,7 @@ impl Import<'_> {
     }
 }
 
-/// A name can hold a secret too, if somebody pasted one into the wrong place.
+/// Masks secrets in a text. Even a name can hold one, if a user pasted it into the wrong place.
 fn masked(text: &str, secrets: &[&str]) -> String {
     let known = secrets
         .iter()
@@ -200,7 +199,7 @@ fn server_risks(
     );
     let is_gateway = match context.gateways {
         [] => launch.is_tollbook() || (!urls.is_empty() && names_token(node)),
-        // Other arguments do not count: any program can be given the gateway's URL.
+        // Other arguments do not count: any command can be given the gateway's URL.
         hosts => !urls.is_empty() && urls.iter().all(|url| url.is_one_of(hosts)),
     };
     // A client may start the command, whatever URL the entry has beside it.

@@ -12,7 +12,7 @@ use crate::secret::Secret;
 use crate::sensitive::{bare, is_placeholder, is_reference, is_secret, open_part, parted};
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 
-/// The members that may hold a server's address, the one that counts first.
+/// The fields that may hold a server's URL, in order of precedence.
 pub(crate) const ADDRESSES: [&str; 3] = ["httpUrl", "serverUrl", "url"];
 
 /// An entry that leads to a server over HTTP.
@@ -21,15 +21,15 @@ struct HttpEntry<'t> {
     url: &'t str,
     address: Option<EntryUrl<'t>>,
     headers: Vec<(&'t str, &'t str)>,
-    /// Secrets in members that the client does not use.
+    /// Secrets in fields that the client does not use.
     unused: Vec<OpenSecret>,
-    /// Secrets in a second address, which goes when the entry moves.
+    /// Secrets in a second URL field, which is removed when the entry is imported.
     passed_over: Vec<OpenSecret>,
     names_variables: bool,
     transport: EntryTransport,
 }
 
-/// What becomes of the entry, and what lies open in it. `gates`: the hosts of the gate.
+/// Returns the entry's import action and its plaintext secrets. `gates` has the gateway's hosts.
 pub(crate) fn judge(
     client: Client,
     entry: &TreeMember<'_>,
@@ -38,7 +38,7 @@ pub(crate) fn judge(
     let (does, mut secrets) = by_known_members(client, entry, gates)?;
     let mut rest = EntrySearch::new(client, gates);
     rest.sweep("", "", &entry.node);
-    // In an address, a secret has the name of its part and not of its member.
+    // Deduplicate: a secret in a URL is already listed under its URL part, not its field.
     let places: HashSet<&str> = secrets.iter().map(|secret| &*secret.at).collect();
     let values: HashSet<&str> = secrets.iter().map(|secret| secret.value.expose()).collect();
     let has_address_secret = places
@@ -86,7 +86,7 @@ fn by_known_members(
     Ok((does, secrets))
 }
 
-/// The member with the server's address; none where the entry starts a program.
+/// The field with the server's URL. `None` for a stdio server.
 pub(crate) fn address_of<'t, 'a>(
     entry: &'t TreeNode<'a>,
 ) -> Result<Option<&'t TreeMember<'a>>, SyntaxFault> {
@@ -121,7 +121,7 @@ impl<'t> HttpEntry<'t> {
         let kind = entry.member("type").and_then(|member| member.node.scalar());
         let is_sse = match (client, kind) {
             (_, Some("sse")) => true,
-            // Both take an address that says no more for one of the older kind.
+            // Cline and Gemini assume SSE for a plain `url` without a `type`.
             (Client::Cline, None) => true,
             (Client::Gemini, None) => &*address.name == "url",
             _ => false,
@@ -158,7 +158,7 @@ impl<'t> HttpEntry<'t> {
         })
     }
 
-    /// Why the entry stays; none where it moves if it has a secret.
+    /// Why the entry is skipped. `None` if it is imported, provided that it has a secret.
     fn why(&self, is_gate: bool) -> Option<SkipReason> {
         let values = || {
             let secrets = self.address.iter().flat_map(|address| &address.secrets);
@@ -200,7 +200,7 @@ impl<'t> HttpEntry<'t> {
         }
     }
 
-    /// What lies open in address and headers, and in what the client does not use.
+    /// The plaintext secrets in the URL, the headers and the fields that the client ignores.
     fn open(&self, is_gate: bool, moves: bool) -> Vec<OpenSecret> {
         let address = self.address.iter().filter(|_| !is_gate);
         let address = address.flat_map(|address| &address.secrets);
@@ -221,7 +221,7 @@ impl<'t> HttpEntry<'t> {
             .collect()
     }
 
-    /// The server as the gate is to know it.
+    /// The server definition to add to the gateway.
     fn moved(&self, name: &str) -> Move {
         let mut server = Move::new(server_name(name), self.transport);
         let (mut url, mut rest_at) = (Vec::new(), 0);
@@ -249,7 +249,7 @@ impl<'t> HttpEntry<'t> {
     }
 }
 
-/// The name that a server gets on the gate.
+/// Converts an entry's name to a valid server name for the gateway.
 fn server_name(name: &str) -> String {
     let is_taken = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let words = name.split(|c| !is_taken(c)).filter(|word| !word.is_empty());

@@ -11,76 +11,69 @@ use thiserror::Error;
 pub enum Client {
     /// Anthropic's client for the terminal.
     ClaudeCode,
-    /// Anthropic's client for the desktop. It starts programs and calls no server itself.
+    /// Anthropic's desktop client. Its file can list only stdio servers.
     ClaudeDesktop,
     /// An extension of VS Code.
     Cline,
-    /// The client of `OpenAI` for the terminal. The only one that keeps TOML.
+    /// `OpenAI`'s client for the terminal. The only one that uses TOML.
     Codex,
-    /// An editor.
     Cursor,
     /// Google's client for the terminal.
     Gemini,
     /// A client of `JetBrains`.
     Junie,
-    /// An editor.
     VsCode,
-    /// An editor.
     Windsurf,
-    /// An editor.
     Zed,
 }
 
-/// The system that a client runs on: it decides where files are and how variables are set.
+/// The operating system of a client, which determines file locations and how variables are set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum System {
-    /// Any Linux.
     Linux,
     /// macOS.
     Mac,
-    /// Windows.
     Windows,
 }
 
-/// Where a person's files may be.
+/// The base directories of a user's client files.
 #[derive(Clone, Copy, Debug)]
 pub struct Folders<'a> {
-    /// The system, whose habits the paths follow.
+    /// The operating system whose path conventions apply.
     pub system: System,
     /// `~`, or `%USERPROFILE%` on Windows.
     pub home: &'a Path,
-    /// `%APPDATA%`; only Windows has it, and without it `AppData/Roaming` in the home is taken.
+    /// `%APPDATA%`, on Windows only. It defaults to `AppData/Roaming` in the home directory.
     pub app_data: Option<&'a Path>,
     /// The working directory, whose project may have files of its own.
     pub project: &'a Path,
 }
 
-/// This text names no client that is known.
+/// The error for a name that is not a supported client.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error(
     "unknown client `{name}`; use one of claude-code, claude-desktop, cline, codex, cursor, \
      gemini, junie, vscode, windsurf, zed"
 )]
 pub struct UnknownClient {
-    /// What was given.
     pub name: String,
 }
 
-/// How an entry says which token to send.
+/// How a client's entry refers to the token to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TokenReference {
-    /// By the name of a variable, between these two.
+    /// An environment variable, written between this prefix and suffix.
     Variable(&'static str, &'static str),
-    /// By the name of a variable in a member of its own.
+    /// An environment variable, named in a dedicated field.
     VariableByName,
-    /// By a prompt, whose answer the client keeps.
+    /// A prompt, whose answer the client stores.
     Prompt,
-    /// Not at all: the client starts `tollbook connect`, which reads the token from a file.
+    /// No reference: the client starts `tollbook connect`, which reads the token from a file.
     Connect,
 }
 
 impl Client {
-    /// All of them, in the order of their names.
+    /// All clients, ordered by name.
     pub const ALL: [Self; 10] = [
         Self::ClaudeCode,
         Self::ClaudeDesktop,
@@ -94,7 +87,7 @@ impl Client {
         Self::Zed,
     ];
 
-    /// As commands take it: `claude-code`.
+    /// The name on the command line, such as `claude-code`.
     pub fn name(self) -> &'static str {
         match self {
             Self::ClaudeCode => "claude-code",
@@ -110,7 +103,7 @@ impl Client {
         }
     }
 
-    /// As its makers write it: `Claude Code`.
+    /// The product name, such as `Claude Code`.
     pub fn title(self) -> &'static str {
         match self {
             Self::ClaudeCode => "Claude Code",
@@ -126,10 +119,9 @@ impl Client {
         }
     }
 
-    /// Whose file this is, by its name and the folder that it is in. None
-    /// where neither says so, and a person must. A file may also be called by the client, a dot,
-    /// and the name that it has there, as `codex.config.toml`: so people keep copies. Any other
-    /// `mcp.json` counts as Cursor's, whose form most others took over.
+    /// Detects a file's client by its name and folder. `None` if neither identifies one. A copy may
+    /// have the client's name as a prefix, as in `codex.config.toml`. Any other `mcp.json` counts
+    /// as Cursor's, whose format most other clients adopted.
     pub fn of(file: &Path) -> Option<Self> {
         let file = &std::path::absolute(file).ok()?;
         let name = file.file_name()?.to_str()?;
@@ -159,7 +151,7 @@ impl Client {
         Some(known)
     }
 
-    /// Where its files may be, the project's own first. Nobody has looked whether they exist.
+    /// The usual paths of its files, the project's first. They may not exist.
     pub fn files(self, folders: &Folders<'_>) -> Vec<PathBuf> {
         let Folders { home, project, .. } = *folders;
         let configs = folders.configs();
@@ -192,8 +184,8 @@ impl Client {
         files
     }
 
-    /// Every place where a search looks for its files: the usual ones, those that variables of the
-    /// environment name, and those of other editions and earlier versions.
+    /// All paths to search for its files: the usual ones, those set by environment variables, and
+    /// those of other editions and earlier versions.
     pub fn searched_files(
         self,
         folders: &Folders<'_>,
@@ -239,8 +231,8 @@ impl Client {
         files
     }
 
-    /// Whether it reads a file with a comma after a last member. Those that do not hand the text
-    /// to JavaScript's own reader.
+    /// Whether it accepts trailing commas. Clients that parse with JavaScript's built-in JSON
+    /// parser do not.
     pub(crate) fn takes_comma_at_end(self) -> bool {
         match self {
             Self::ClaudeCode | Self::ClaudeDesktop | Self::Cline | Self::Gemini => false,
@@ -253,7 +245,7 @@ impl Client {
         }
     }
 
-    /// The member that holds its servers.
+    /// The field that holds its servers.
     pub(crate) fn servers(self) -> &'static str {
         match self {
             Self::Codex => "mcp_servers",
@@ -269,7 +261,7 @@ impl Client {
         }
     }
 
-    /// The member that holds an entry's headers.
+    /// The field that holds an entry's headers.
     pub(crate) fn headers(self) -> &'static str {
         if self == Self::Codex {
             "http_headers"
@@ -278,7 +270,7 @@ impl Client {
         }
     }
 
-    /// How it says which token to send.
+    /// How its entries refer to the token.
     pub(crate) fn reference(self) -> TokenReference {
         match self {
             Self::ClaudeCode => TokenReference::Variable("${", "}"),
@@ -290,7 +282,7 @@ impl Client {
         }
     }
 
-    /// What it calls a server behind HTTP whose answers come in the reply, where it names types.
+    /// Its `type` value for Streamable HTTP, if its entries have that field.
     pub(crate) fn http(self) -> &'static str {
         if self == Self::Cline {
             "streamableHttp"
@@ -318,7 +310,7 @@ impl FromStr for Client {
 }
 
 impl System {
-    /// The one that this program was built for.
+    /// The system that this binary was built for.
     pub const HERE: Self = if cfg!(windows) {
         Self::Windows
     } else if cfg!(target_os = "macos") {
@@ -329,7 +321,7 @@ impl System {
 }
 
 impl Folders<'_> {
-    /// Where programs of the desktop keep their settings.
+    /// The directory in which desktop applications store their settings.
     fn configs(&self) -> PathBuf {
         match (self.system, self.app_data) {
             (System::Linux, _) => self.home.join(".config"),
@@ -340,7 +332,7 @@ impl Folders<'_> {
     }
 }
 
-/// A file that a project may have, and a person for all projects.
+/// The project-level and user-level paths of a file.
 fn both(folders: &Folders<'_>, name: &str) -> Vec<PathBuf> {
     vec![folders.project.join(name), folders.home.join(name)]
 }

@@ -10,10 +10,10 @@ mod toml;
 
 pub(crate) use self::json::{question, quoted};
 
-/// How a client comes to one server on the gate, and to the token that it shows there.
+/// How a client reaches one server through the gateway, and where it finds its token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GateLink {
-    /// The server's endpoint on the gate.
+    /// The server's endpoint on the gateway.
     pub endpoint: String,
     /// The variable that holds the grant's token, for clients that can read one. [`variable`] makes
     /// its name.
@@ -24,14 +24,14 @@ pub struct GateLink {
     pub token_file: String,
 }
 
-/// An entry to change, the server's name on the gate, and the way there.
+/// An entry to rewrite, with the server's name on the gateway and its link.
 pub(crate) struct Moved<'t, 'a> {
     pub(crate) entry: &'t TreeMember<'a>,
     pub(crate) name: &'t str,
     pub(crate) link: GateLink,
 }
 
-/// A piece of the text that becomes another.
+/// Replaces a byte range of the text.
 pub(crate) struct TextEdit {
     pub(crate) start: usize,
     pub(crate) end: usize,
@@ -53,7 +53,7 @@ pub fn variable(server: &str) -> String {
     name
 }
 
-/// The id of VS Code's question for the token of a server.
+/// The ID of VS Code's input prompt for a server's token.
 pub(crate) fn prompt(server: &str) -> String {
     format!("tollbook-{server}")
 }
@@ -65,12 +65,12 @@ pub(crate) fn authorization(client: Client, server: &str, link: &GateLink) -> St
             format!("Bearer {before}{}{after}", link.variable)
         }
         TokenReference::Prompt => format!("Bearer ${{input:{}}}", prompt(server)),
-        // These have no such header: a member names the variable, or a program sends the token.
+        // These have no such header: a field names the variable, or `connect` sends the token.
         TokenReference::VariableByName | TokenReference::Connect => String::new(),
     }
 }
 
-/// The arguments that make `tollbook` the way to the gate.
+/// The arguments for `tollbook connect`, as a JSON array.
 pub(crate) fn arguments(link: &GateLink) -> String {
     let arguments = ["connect", &link.endpoint, "--token-file", &link.token_file];
     format!("[{}]", arguments.map(quoted).join(", "))
@@ -98,10 +98,10 @@ pub(crate) fn edit(
     spliced(text, &changes)
 }
 
-/// The text with all changes made. They are sorted; where two remove the same, it goes once.
+/// Applies the changes, which must be sorted. Overlapping removals are merged.
 fn spliced(text: &str, changes: &[TextEdit]) -> Zeroizing<String> {
     let more: usize = changes.iter().map(|change| change.new.len()).sum();
-    // All the room at once: a text that grows would leave copies of itself in memory.
+    // Allocate once: reallocation would leave unwiped copies of the text in memory.
     let mut new = Zeroizing::new(String::with_capacity(text.len() + more));
     let mut at = 0;
     for change in changes {

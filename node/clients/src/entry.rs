@@ -7,67 +7,67 @@ use crate::secret::Secret;
 /// One server in a client's file.
 #[derive(Clone, Debug)]
 pub struct ServerEntry {
-    /// The names that lead to it, such as `mcpServers` and `github`.
+    /// The path to the entry, such as `mcpServers` and `github`.
     pub at: Vec<String>,
-    /// The line that it begins in.
+    /// The line on which it begins.
     pub line: usize,
-    /// What becomes of it.
+    /// The planned action.
     pub does: Does,
-    /// What lies open in it. Tell people where, and never print the values.
+    /// Its plaintext secrets. Report their locations, and never print the values.
     pub secrets: Vec<OpenSecret>,
 }
 
-/// What becomes of an entry.
+/// The action that an import takes for an entry.
 #[derive(Clone, Debug)]
 pub enum Does {
-    /// It stays as it is, and people are told why.
+    /// The entry is left unchanged, and listed with the reason.
     List(SkipReason),
-    /// Its server goes behind the gate, and the entry then leads there.
+    /// The server is added to the gateway, and the entry is rewritten to point there.
     Move(Move),
 }
 
 /// Why an entry is not moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipReason {
-    /// It leads to the gate already.
+    /// It already points to the gateway.
     BehindGate,
     /// The client does not use the entry as it is written.
     Ignored,
     /// It needs no secret: a public server, or one where the client signs in itself.
     NoCredential,
-    /// Nobody has put the secret in yet.
+    /// The secret is still a placeholder.
     Placeholder,
-    /// It starts a program on the person's machine.
+    /// It is a stdio server, which runs on the user's machine.
     Program,
-    /// The server runs on this machine, where the gate cannot reach it.
+    /// The server runs on this machine, where the gateway cannot reach it.
     ThisMachine,
-    /// Name and password stand in the address, where no client sends them from.
+    /// The URL has a user name and password, which no client sends.
     UserInAddress,
-    /// The secret, or a part of the address, is in a variable or asked for.
+    /// The secret, or a part of the URL, comes from a variable or a prompt.
     Variable,
 }
 
-/// A secret that whoever reads the file can read.
+/// A plaintext secret in a client's file.
 #[derive(Clone, Debug)]
 pub struct OpenSecret {
     /// Where in the entry: `headers.Authorization`, `query.apiKey`, `args.2`.
     pub at: String,
     /// The secret, as the file has it.
     pub value: Secret,
-    /// Whether an import takes it out of the file. Those of programs stay there.
+    /// Whether an import removes it from the file. The secrets of stdio servers remain.
     pub moves: bool,
 }
 
-/// How a server answers over HTTP.
+/// The HTTP transport of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryTransport {
-    /// By a stream of events that the client opens first: the older way.
+    /// The older HTTP+SSE transport, in which the client first opens an event stream.
     Sse,
-    /// In the reply to each request.
+    /// Streamable HTTP.
     Streamable,
 }
 
-/// A server that goes behind the gate, as the gate is to know it.
+/// The definition of a server that an import adds to the gateway.
 #[derive(Clone, Debug)]
 pub struct Move {
     name: String,
@@ -75,20 +75,20 @@ pub struct Move {
     url: EntryTemplate,
     headers: Vec<(String, EntryTemplate)>,
     credentials: Vec<(String, Secret)>,
-    /// How often each place has been asked for.
+    /// The last number used for each secret location, to make credential names unique.
     places: HashMap<String, usize>,
     taken: HashSet<String>,
 }
 
-/// A text in which secrets are named and do not stand.
+/// A text with references to credentials in place of secrets.
 pub(crate) type EntryTemplate = Vec<TemplatePiece>;
 
-/// A part of a [`EntryTemplate`].
+/// A part of an [`EntryTemplate`].
 #[derive(Clone, Debug)]
 pub(crate) enum TemplatePiece {
-    /// What everybody may read.
+    /// Literal text that is not secret.
     Plain(String),
-    /// A credential, by its name after the server's.
+    /// A credential, by the part of its name after the server's name.
     Stored(String),
 }
 
@@ -109,7 +109,7 @@ impl SkipReason {
 }
 
 impl EntryTransport {
-    /// The word that the gate's commands take.
+    /// The transport's name for output.
     pub fn word(self) -> &'static str {
         match self {
             Self::Sse => "sse",
@@ -131,29 +131,29 @@ impl Move {
         }
     }
 
-    /// The server's name on the gate, made of the name that the file has.
+    /// The server's name on the gateway, derived from its name in the file.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Gives the server another name, with its credentials: for when the gate has another server
-    /// of this one.
+    /// Renames the server and its credentials, for when the gateway already has a server of this
+    /// name.
     pub fn rename(&mut self, name: impl Into<String>) {
         self.name = name.into();
     }
 
-    /// How the server answers.
     pub fn transport(&self) -> EntryTransport {
         self.transport
     }
 
-    /// The server's address. Secrets in it are named, as in `?key={stored:github.query.key}`.
+    /// The server's URL, with references in place of secrets, as in
+    /// `?key={stored:github.query.key}`.
     pub fn url(&self) -> String {
         self.said(&self.url)
     }
 
-    /// The headers that the gate adds, one a line: `X-Region: text:eu`, or with the credential's
-    /// name, `Authorization: Bearer {stored:github.authorization}`.
+    /// The headers that the gateway adds, such as `X-Region: text:eu` or `Authorization: Bearer
+    /// {stored:github.authorization}`.
     pub fn headers(&self) -> Vec<String> {
         let line = |(name, value): &(String, EntryTemplate)| {
             let has_secret = value
@@ -165,7 +165,8 @@ impl Move {
         self.headers.iter().map(line).collect()
     }
 
-    /// What the gate is to store, by name: `github.authorization` and the secret.
+    /// The credentials for the gateway to store: a name such as `github.authorization`, and the
+    /// secret.
     pub fn credentials(&self) -> impl Iterator<Item = (String, &Secret)> {
         let credentials = self.credentials.iter();
         credentials.map(|(at, secret)| (format!("{}.{at}", self.name), secret))
@@ -179,8 +180,8 @@ impl Move {
         template.iter().map(piece).collect()
     }
 
-    /// Keeps a secret under its place in the entry, and names it there. An address may have two
-    /// secrets in its path: the second gets a number.
+    /// Stores a secret as a credential named after its location in the entry, and returns a
+    /// reference to it. A URL may have two secrets in its path; the second gets a number.
     pub(crate) fn store(&mut self, at: &str, value: &str) -> TemplatePiece {
         let count = self.places.entry(at.to_owned()).or_insert(1);
         let mut name = at.to_owned();

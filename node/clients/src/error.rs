@@ -4,66 +4,63 @@ use thiserror::Error;
 
 use crate::client::Client;
 
-/// What is wrong with a file, and where. Nobody may change a file that is refused. The text says
-/// nothing of the file but names of members.
+/// An error in a client's file, with its line. Such a file must not be changed. The message quotes
+/// nothing from the file except field names.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("line {line}: {cause}")]
 pub struct ReadError {
     /// The line, counted from 1.
     pub line: usize,
-    /// What is wrong there.
     pub cause: FileFault,
 }
 
-/// What is wrong with a file.
+/// Why a client's file is invalid.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum FileFault {
-    /// Two members without a comma between them.
+    /// Two fields without a comma between them.
     #[error("a comma is missing")]
     Comma,
-    /// A comma after the last member.
+    /// A comma after the last field.
     #[error("{client} does not accept a trailing comma; remove it")]
     CommaAtEnd {
-        /// Who reads no such file.
+        /// The client that rejects trailing commas.
         client: Client,
     },
     /// More than [`crate::limits::DEPTH_MAX`].
     #[error("objects and arrays are nested more than {most} levels deep")]
     Deep {
-        /// How many may.
+        /// The limit.
         most: usize,
     },
-    /// Nobody can say which of the two counts.
+    /// A key occurs twice, so it is unclear which value counts.
     #[error("duplicate key `{}`; remove one of the two", .name.escape_debug())]
     Duplicate {
-        /// The member's name.
         name: String,
     },
-    /// Cut off, or a bracket too few.
+    /// The file is truncated, or lacks a closing bracket.
     #[error("unexpected end of file")]
     End,
     /// More than [`crate::limits::JSON_BYTES_MAX`] or [`crate::limits::TOML_BYTES_MAX`].
     #[error("the file is larger than {most} bytes")]
     Large {
-        /// How many it may have.
+        /// The limit.
         most: usize,
     },
-    /// What two people changed was never put together.
+    /// The file has merge conflict markers.
     #[error("unresolved merge conflict; resolve it first")]
     Merge,
     /// A quote or an escape is wrong.
     #[error("a string is unterminated, or contains an invalid character or escape")]
     Text,
-    /// The TOML reader's own words.
+    /// Invalid TOML.
     #[error("invalid TOML: {said}")]
     Toml {
-        /// What it says.
+        /// The TOML parser's message.
         said: String,
     },
-    /// Something that is no JSON.
+    /// A character that is not valid JSON here.
     #[error("unexpected `{}`", .found.escape_debug())]
     Unexpected {
-        /// The character.
         found: char,
     },
     /// Valid, but not what the client's documentation describes.
@@ -72,9 +69,9 @@ pub enum FileFault {
         .name.escape_debug()
     )]
     UnknownForm {
-        /// The member's name.
+        /// The field's name.
         name: String,
-        /// What it should be.
+        /// The expected type.
         wanted: &'static str,
     },
     /// The file may have servers that were not read.
@@ -83,12 +80,12 @@ pub enum FileFault {
          name under `mcpServers`, with a `command` or a `url`"
     )]
     UnknownServers,
-    /// The changed file would not say the same of other entries.
+    /// The rewritten file would not have the same entries.
     #[error("an entry is written in a way that cannot be edited safely; edit it by hand")]
     Unsure,
 }
 
-/// What is wrong, and at which byte. The line is counted once, by whoever tells it.
+/// An error at a byte offset. The line is computed only when the error is reported.
 #[derive(Debug)]
 pub(crate) struct SyntaxFault {
     pub(crate) at: usize,

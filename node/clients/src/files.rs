@@ -32,55 +32,49 @@ pub struct ClientFile {
     status: Metadata,
 }
 
-/// Why a client's file is left as it is.
+/// Why a client's file was left unchanged.
 #[derive(Debug, Error)]
 pub enum FileError {
-    /// Its client, or a person, has written to it in the meantime.
+    /// The client or a user has modified it in the meantime.
     #[error("`{path}` was modified in the meantime, so it is left unchanged")]
     Changed {
-        /// Which.
         path: PathBuf,
     },
-    /// The system refuses.
+    /// A file operation failed.
     #[error("cannot {action} `{path}`; check that it exists and that this user has permission")]
     Io {
         /// `read`, `write` or `remove`.
         action: &'static str,
-        /// What.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// An earlier import has left its old file, which would be lost.
+    /// The backup from an earlier import still exists, and would be lost.
     #[error(
         "the backup `{path}` from an earlier import still exists; run `tollbook client import` \
          with `--undo` or `--forget` first"
     )]
     Kept {
-        /// The old file.
+        /// The backup.
         path: PathBuf,
     },
-    /// A client's file is never so large.
+    /// The file is too large to be a client's configuration.
     #[error("`{path}` is larger than {most} bytes")]
     Large {
-        /// Which.
         path: PathBuf,
-        /// How many it may have.
+        /// The limit in bytes.
         most: usize,
     },
-    /// The secrets would stay in the file that it leads to, or under its other name.
+    /// The secrets would remain in the link's target, or under the file's other name.
     #[error(
         "`{path}` is a symbolic link or has several hard links, so it is not rewritten; give the \
          path of the link's target, or of a file that is not linked"
     )]
     Link {
-        /// Which.
         path: PathBuf,
     },
-    /// A folder, or something that no editor writes.
+    /// A directory or a special file.
     #[error("`{path}` is not a regular file")]
     NoFile {
-        /// Which.
         path: PathBuf,
     },
     /// Nothing to restore.
@@ -92,20 +86,19 @@ pub enum FileError {
         /// The client's file.
         path: PathBuf,
     },
-    /// As a Windows editor may save it.
+    /// The file is not UTF-8, which can happen with Windows editors.
     #[error("`{path}` is not UTF-8; save it as UTF-8")]
     NotText {
-        /// Which.
         path: PathBuf,
     },
 }
 
-/// Reads a client's file in order to replace it. Links are refused.
+/// Reads a client's file in order to replace it. Links are rejected.
 pub fn open(path: &Path) -> Result<ClientFile, FileError> {
     let linked = || FileError::Link {
         path: path.to_owned(),
     };
-    // Before the file is opened: the system's own refusal of a link has another meaning elsewhere.
+    // Check before opening, because the error that `O_NOFOLLOW` gives for a link is ambiguous.
     if path.is_symlink() {
         return Err(linked());
     }
@@ -117,7 +110,7 @@ pub fn open(path: &Path) -> Result<ClientFile, FileError> {
 }
 
 /// Reads a client's file through any links, as its client does. [`ClientFile::replace`] still
-/// refuses a link.
+/// rejects a link.
 pub fn inspect(path: &Path) -> Result<ClientFile, FileError> {
     read(path, OFlags::empty())
 }
@@ -135,7 +128,7 @@ fn read(path: &Path, flags: OFlags) -> Result<ClientFile, FileError> {
     let status = file.metadata().map_err(failed)?;
     let most = JSON_BYTES_MAX;
     let limit = u64::try_from(most).unwrap_or(u64::MAX);
-    // All the room at once, so that no copy stays behind when the bytes need more.
+    // Allocate once, so that reallocation leaves no unwiped copy in memory.
     let length = usize::try_from(status.len().min(limit)).unwrap_or(most);
     let mut bytes = Zeroizing::new(Vec::with_capacity(length + 1));
     file.take(limit + 1)
@@ -154,8 +147,8 @@ fn read(path: &Path, flags: OFlags) -> Result<ClientFile, FileError> {
     })
 }
 
-/// Puts the old file back, byte for byte, and removes the copy. Refused where somebody has changed
-/// the file since the import: their changes would be lost.
+/// Restores the original file byte for byte, and removes the backup. Fails if the file has changed
+/// since the import, because those changes would be lost.
 ///
 /// Safe to call again after a crash.
 pub fn undo(path: &Path) -> Result<(), FileError> {
@@ -179,7 +172,7 @@ pub fn undo(path: &Path) -> Result<(), FileError> {
     forget(path)
 }
 
-/// Removes the old file for good. Does nothing where there is none.
+/// Deletes the backup permanently. Does nothing if there is none.
 pub fn forget(path: &Path) -> Result<(), FileError> {
     let mut left = kept(path)?;
     left.push(beside(path, NEW));
@@ -194,7 +187,7 @@ pub fn forget(path: &Path) -> Result<(), FileError> {
     sync_folder(path)
 }
 
-/// The old files that stand beside a client's file: none, or one.
+/// The backups next to a client's file: none, or one.
 pub fn kept(path: &Path) -> Result<Vec<PathBuf>, FileError> {
     let folder = folder(path);
     let failed = |source| io_error("read", folder, source);
@@ -212,23 +205,23 @@ pub fn kept(path: &Path) -> Result<Vec<PathBuf>, FileError> {
 }
 
 impl ClientFile {
-    /// What the file says.
+    /// The file's contents as text.
     pub fn text(&self) -> Result<&str, FileError> {
         std::str::from_utf8(&self.bytes).map_err(|_| FileError::NotText {
             path: self.path.clone(),
         })
     }
 
-    /// Writes the new text in the file's place, with its mode and owner, and keeps the old file
-    /// beside it. Refused where the file has changed since it was read, or where an earlier import
-    /// has left an old file. Durable once it returns.
+    /// Replaces the file with the new text, preserving its mode and owner, and saves a backup next
+    /// to it. Fails if the file has changed since it was read, or if an earlier import's backup
+    /// exists. Durable once it returns.
     pub fn replace(&self, new: &str) -> Result<(), FileError> {
         self.is_unchanged()?;
         for path in kept(&self.path)? {
             if *open(&path)?.bytes != *self.bytes {
                 return Err(FileError::Kept { path });
             }
-            // Left by a crash before the new file was there.
+            // A crash left this backup before the new file was written.
             fs::remove_file(&path).map_err(|source| io_error("remove", &path, source))?;
         }
         let old = old_name(&self.path, new.as_bytes());
@@ -237,7 +230,7 @@ impl ClientFile {
         // A crash here leaves a copy of the file; the next import or `forget` removes it.
         let written = written.and_then(|()| self.is_unchanged());
         let written = written.and_then(|()| self.write(new.as_bytes()));
-        // If the new file is there all the same, the copy is the only one of the old.
+        // Retain the backup if the file was replaced despite the error: it is the only copy.
         if written.is_err() && self.is_unchanged().is_ok() {
             drop(fs::remove_file(&old));
         }
@@ -253,7 +246,7 @@ impl ClientFile {
         Err(FileError::Changed { path })
     }
 
-    /// Puts these bytes in the file's place.
+    /// Atomically replaces the file with these bytes.
     fn write(&self, bytes: &[u8]) -> Result<(), FileError> {
         let temporary = beside(&self.path, NEW);
         // Left by a crash.
@@ -266,7 +259,7 @@ impl ClientFile {
         sync_folder(&self.path)
     }
 
-    /// Makes a file that belongs to whom this one belongs to.
+    /// Creates a file with the same owner and group as this one.
     fn create(&self, path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
         let create = || {
             let mut options = OpenOptions::new();
@@ -291,7 +284,7 @@ impl std::fmt::Debug for ClientFile {
     }
 }
 
-/// The name of the old file once these bytes have taken its place.
+/// The backup's path for a file that is replaced with these bytes.
 fn old_name(path: &Path, new: &[u8]) -> PathBuf {
     let digest = Sha256::digest(new);
     let digits = digest

@@ -20,8 +20,7 @@ use crate::shapes::{
 use crate::toml;
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 
-/// A client's file, and what an import would do with each of its entries. Nothing has happened
-/// yet.
+/// A parsed client file, with the planned action for each entry. Nothing has been changed yet.
 pub struct Import<'a> {
     client: Client,
     text: &'a str,
@@ -31,20 +30,19 @@ pub struct Import<'a> {
     elsewhere: Vec<OpenSecret>,
 }
 
-/// A secret that lies open in a comment. An import says so and leaves it.
+/// A plaintext secret in a comment. An import reports it, but does not remove it.
 #[derive(Clone, Debug)]
 pub struct CommentSecret {
     /// Its line, counted from 1.
     pub line: usize,
-    /// The secret.
     pub value: Secret,
 }
 
-/// Reads a client's file. `gates`: the hosts of the gate, with a port where only that one is the
-/// gate's; entries that lead there stay as they are.
+/// Parses a client's file. `gates` has the gateway's hosts, each with a port if only that port is
+/// the gateway's. Entries that point there are left unchanged.
 ///
-/// A file that is broken, or that could be read in two ways, is refused whole: nobody can say what
-/// a change would do to it. An empty file has no entries.
+/// A file that is invalid or ambiguous is rejected as a whole, because the effect of an edit would
+/// be unpredictable. An empty file has no entries.
 pub fn read<'a>(client: Client, text: &'a str, gates: &[&str]) -> Result<Import<'a>, ReadError> {
     parse(client, text, gates).map_err(|broken| broken.in_text(text))
 }
@@ -113,13 +111,13 @@ impl Import<'_> {
         self.client
     }
 
-    /// What becomes of each entry, in their order: those for all projects first.
+    /// The entries in order, with the global ones before those of single projects.
     pub fn entries(&self) -> &[ServerEntry] {
         &self.entries
     }
 
-    /// The servers that would go behind the gate. Whoever finds that the gate has another server
-    /// of one's name renames it here before [`Import::edit`].
+    /// The servers that would be added to the gateway. If a name is already taken there, rename the
+    /// server here before [`Import::edit`].
     pub fn moves(&mut self) -> impl Iterator<Item = &mut Move> {
         self.entries
             .iter_mut()
@@ -131,7 +129,7 @@ impl Import<'_> {
 
     /// Each entry with its part of the file.
     pub(crate) fn entry_nodes(&self) -> impl Iterator<Item = (&ServerEntry, &TreeNode<'_>)> {
-        // Members are found through a map, so that many entries do not take quadratic time.
+        // Fields are found through a map, so that many entries do not take quadratic time.
         let mut children = HashMap::new();
         self.entries.iter().filter_map(move |entry| {
             let mut node = self.root.as_ref()?;
@@ -176,7 +174,7 @@ impl Import<'_> {
         Some(SyntaxFault { at, cause }.in_text(self.text))
     }
 
-    /// Whether whoever reads the file can read a secret.
+    /// Whether the file has any plaintext secret.
     pub fn lies_open(&self) -> bool {
         let mut entries = self.entries.iter();
         !self.in_comments.is_empty()
@@ -184,11 +182,11 @@ impl Import<'_> {
             || entries.any(|entry| !entry.secrets.is_empty())
     }
 
-    /// The file with each moved entry leading to the gate, by the link that `links` gives for its
-    /// server; an entry without one stays. All else is as it was, byte for byte.
+    /// Returns the file with each imported entry pointing to the gateway, using the link that
+    /// `links` gives for its server. An entry without a link, and all other bytes, are unchanged.
     ///
-    /// What comes out was read again. If that does not give the same entries, this is an error,
-    /// and the file must stay.
+    /// The result is parsed again. If it does not have the same entries, this returns an error, and
+    /// the file must not be replaced.
     pub fn edit(
         &self,
         mut links: impl FnMut(&Move) -> Option<GateLink>,
@@ -230,7 +228,7 @@ impl fmt::Debug for Import<'_> {
     }
 }
 
-/// Lists the servers that are written as another client wants them, which an import does not move,
+/// Lists the servers that are written in another client's format, which an import does not move,
 /// and searches all other fields for secrets.
 struct RemainingFields<'r> {
     client: Client,
@@ -303,7 +301,7 @@ fn servers<'t, 'a>(
         Ok(())
     };
     add(&[], root)?;
-    // Claude Code keeps what a person set up for one project beside what is for all of them.
+    // Claude Code stores per-project servers next to the global ones.
     if let (Client::ClaudeCode, Some(projects)) = (client, root.member("projects")) {
         for project in projects.object()? {
             add(&["projects", &*project.name], &project.node)?;
@@ -312,8 +310,8 @@ fn servers<'t, 'a>(
     Ok(found)
 }
 
-/// Gives servers of one name and different addresses different names: a person may have `github`
-/// in two projects.
+/// Gives unique names to servers with the same name but different URLs. A user may have `github` in
+/// two projects.
 fn part_names(entries: &mut [ServerEntry]) {
     let mut names = HashMap::new();
     let mut taken = HashSet::new();
@@ -338,7 +336,7 @@ fn part_names(entries: &mut [ServerEntry]) {
     }
 }
 
-/// Where the lines of a text begin.
+/// The offsets of a text's line breaks.
 struct Lines(Vec<usize>);
 
 impl Lines {
@@ -346,7 +344,7 @@ impl Lines {
         Self(text.match_indices('\n').map(|(at, _)| at).collect())
     }
 
-    /// The line of a place, counted from 1.
+    /// The line of a byte offset, counted from 1.
     fn line(&self, at: usize) -> usize {
         self.0.partition_point(|end| *end < at) + 1
     }

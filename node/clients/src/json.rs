@@ -9,14 +9,14 @@ use crate::error::{FileFault, SyntaxFault};
 use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
 use crate::tree::{TreeMember, TreeNode, TreeText, TreeValue};
 
-/// What stands where two people changed the same lines.
+/// Merge conflict markers.
 const CONFLICTS: [&str; 3] = ["<<<<<<<", "=======", ">>>>>>>"];
 
-/// What a file says, and where its comments stand.
+/// A file's syntax tree, and the positions of its comments.
 pub(crate) struct Parsed<'a> {
     pub(crate) root: TreeNode<'a>,
     pub(crate) comments: Vec<Range<usize>>,
-    /// The first comma after a last member.
+    /// The offset of the first trailing comma.
     pub(crate) comma_at_end: Option<usize>,
 }
 
@@ -28,8 +28,7 @@ struct ClientJsonReader<'a> {
     comma_at_end: Option<usize>,
 }
 
-/// Reads a whole file. Takes time in proportion to its size, but for the names of one object,
-/// which are sorted.
+/// Parses a whole file. The time is linear in its size, except for sorting each object's keys.
 pub(crate) fn parse(text: &str) -> Result<Parsed<'_>, SyntaxFault> {
     if text.len() > JSON_BYTES_MAX {
         let most = JSON_BYTES_MAX;
@@ -78,7 +77,7 @@ impl<'a> ClientJsonReader<'a> {
         broken(self.at, cause)
     }
 
-    /// Goes on to what is neither a blank nor a comment.
+    /// Skips white space and comments.
     fn skip(&mut self) -> Result<(), SyntaxFault> {
         loop {
             match self.peek() {
@@ -167,7 +166,7 @@ impl<'a> ClientJsonReader<'a> {
         Ok(elements)
     }
 
-    /// What parts one member from the next, or from the closing bracket.
+    /// Consumes the comma after a field or element, which is optional before the closing bracket.
     fn comma(&mut self, close: u8) -> Result<(), SyntaxFault> {
         self.skip()?;
         if self.peek() == Some(b',') {
@@ -228,7 +227,7 @@ impl<'a> ClientJsonReader<'a> {
     }
 }
 
-/// Refuses an object in which two members have one name.
+/// Rejects an object with duplicate keys.
 fn unique(members: &[TreeMember<'_>]) -> Result<(), SyntaxFault> {
     let mut sorted: Vec<_> = members.iter().map(|one| (&*one.name, one.start)).collect();
     sorted.sort_unstable();
@@ -261,10 +260,10 @@ fn is_number(word: &str) -> bool {
     is_mantissa && exponent.is_none_or(unsigned)
 }
 
-/// What a text with escapes means; none if one of them is unknown. Half a pair of surrogates, which
-/// programs leave when they cut a text, becomes U+FFFD.
+/// Decodes a string's escapes. `None` if one is unknown. A lone surrogate, which applications leave
+/// when they truncate text, becomes U+FFFD.
 fn unescape(text: &str) -> Option<Zeroizing<String>> {
-    // Never longer than what is written, so the text is not moved while it grows.
+    // The result is never longer than the input, so it is never reallocated.
     let mut meant = Zeroizing::new(String::with_capacity(text.len()));
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('\\') {

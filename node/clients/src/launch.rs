@@ -21,7 +21,7 @@ const DOWNLOADS: [&str; 6] = [
     "invoke-webrequest",
     "invoke-restmethod",
 ];
-/// Programs that connect a stdio client to a URL.
+/// Commands that connect a stdio client to a URL.
 const BRIDGES: [&str; 4] = ["mcp-remote", "mcp-proxy", "supergateway", "tollbook"];
 /// Options of `uvx` and `pipx run` that take a value, and those of `docker run` that take none.
 const PYTHON_VALUES: &str = "--python -p --with --with-requirements --index --index-url -i \
@@ -50,7 +50,7 @@ pub(crate) struct Launch<'t> {
     pub(crate) runs_download: bool,
 }
 
-/// The name of a program without its folder and extension, in lower case.
+/// The name of an executable without its folder and extension, in lower case.
 fn program(word: &str) -> String {
     let name = word
         .rsplit(['/', '\\'])
@@ -73,7 +73,7 @@ impl<'t> Launch<'t> {
         let Some(command) = member(entry, "command") else {
             return Self::default();
         };
-        // Zed once had the program and its arguments in one member.
+        // Older Zed versions have the command and its arguments in one field.
         let path = command
             .scalar()
             .or_else(|| member(command, "path")?.scalar());
@@ -132,7 +132,7 @@ impl<'t> Launch<'t> {
             BRIDGES.contains(&program(word).split(['@', '=']).next().unwrap_or_default())
         };
         let mut after = self.words.iter().skip_while(|word| !is_bridge(word));
-        // With this option a bridge serves a program of its own.
+        // With this option, a bridge serves a local stdio server.
         let serves = self.words.iter().any(|word| word.starts_with("--stdio"));
         let url = if after
             .clone()
@@ -146,12 +146,12 @@ impl<'t> Launch<'t> {
         url.filter(|url| url.contains("://") && !serves)
     }
 
-    /// Whether it starts a program that is not a bridge to a URL.
+    /// Whether it starts a command that is not a bridge to a URL.
     pub(crate) fn is_local_server(&self) -> bool {
         !self.words.is_empty() && !self.is_tollbook() && self.remote().is_none()
     }
 
-    /// What the package runners and container engines in it download.
+    /// The packages and images that its package runners and container engines download.
     pub(crate) fn packages(&self) -> Vec<Package<'t>> {
         let mut words = self.words.iter().copied().peekable();
         let mut found = Vec::new();
@@ -180,7 +180,7 @@ impl<'t> Launch<'t> {
     }
 }
 
-/// What `mcp-proxy` connects to or starts: its first operand, which is a URL or a command.
+/// The first operand of `mcp-proxy`: the URL that it connects to, or the command that it starts.
 fn proxy_target<'t>(words: impl Iterator<Item = &'t str>) -> Option<&'t str> {
     let mut words = words
         .skip_while(|word| program(word).starts_with("mcp-proxy"))

@@ -1,11 +1,11 @@
 //! Limits on file size and nesting depth, which bound this crate's memory use.
 
-/// Bytes of a client's file in JSON. `~/.claude.json` keeps whole conversations and grows to
-/// several MiB.
+/// The size limit of a JSON file. `~/.claude.json` stores whole conversations and grows to several
+/// MiB.
 pub const JSON_BYTES_MAX: usize = 16 << 20;
-/// Bytes of a client's file in TOML. People write these by hand.
+/// The size limit of a TOML file. These are written by hand.
 pub const TOML_BYTES_MAX: usize = 1 << 20;
-/// Objects and lists inside each other.
+/// The maximum nesting depth of objects and arrays.
 pub const DEPTH_MAX: usize = 100;
-/// Characters of the name that a server gets on the gate.
+/// The most characters in an imported server's name.
 pub const NAME_CHARS_MAX: usize = 48;

@@ -11,20 +11,20 @@ use crate::secret::Secret;
 use crate::sensitive::{detected, is_key_file, is_secret, is_secret_name, open_part};
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 
-/// Members that may hold secrets besides headers and address, whatever else the entry has.
+/// Fields of any entry that may hold secrets, besides the headers and the URL.
 const SETTINGS: [&str; 5] = ["env", "environment", "settings", "auth", "oauth"];
 
-/// Texts inside of texts that are read, as JSON in an argument of a shell command.
+/// The maximum depth of texts inside texts, such as JSON in an argument of a shell command.
 const NESTING_MAX: u8 = 3;
 
 /// A search through one entry.
 pub(crate) struct EntrySearch<'t> {
     client: Client,
-    /// The hosts of the gate. An address there has the id of a grant, which is no secret.
+    /// The gateway's hosts. Its URLs contain an ID, which is not a secret.
     gates: &'t [&'t str],
-    /// What lies open. None of it moves.
+    /// The plaintext secrets found. An import moves none of them.
     pub(crate) found: Vec<OpenSecret>,
-    /// Whether an address leads to the gate.
+    /// Whether a URL points to the gateway.
     pub(crate) meets_gate: bool,
     nesting: u8,
 }
@@ -40,9 +40,9 @@ impl<'t> EntrySearch<'t> {
         }
     }
 
-    /// Searches an entry that starts a program.
+    /// Searches the entry of a stdio server.
     pub(crate) fn program(&mut self, entry: &TreeNode<'_>) -> Result<(), SyntaxFault> {
-        // Zed once had program, arguments and variables in one member.
+        // Older Zed versions have the command, arguments and variables in one field.
         let command = entry.member("command").map(|member| &member.node);
         let command = command.filter(|node| matches!(node.value, TreeValue::Object(_)));
         if let Some(command) = command {
@@ -70,7 +70,8 @@ impl<'t> EntrySearch<'t> {
             let Some(member) = entry.member(name) else {
                 continue;
             };
-            // Of the others some clients take a text or a switch.
+            // Only `env` must be an object; some clients accept a string or a boolean for the
+            // others.
             if name == "env" {
                 member.object()?;
             }
@@ -81,7 +82,7 @@ impl<'t> EntrySearch<'t> {
         Ok(())
     }
 
-    /// Searches a member, and those inside it. `above`: the names that lead to it.
+    /// Searches a field recursively. `above` is the path of its parent.
     pub(crate) fn member(&mut self, above: &str, member: &TreeMember<'_>) {
         let at = match above {
             "" => (*member.name).to_owned(),
@@ -108,7 +109,7 @@ impl<'t> EntrySearch<'t> {
         }
     }
 
-    /// Searches an address, if the text has one.
+    /// Searches a URL, if the text has one.
     pub(crate) fn address(&mut self, at: &str, text: &str) {
         let Some(address) = EntryUrl::find(text) else {
             return;
@@ -122,7 +123,8 @@ impl<'t> EntrySearch<'t> {
         }
     }
 
-    /// Searches a text that is no secret as a whole: JSON, a command line, a connection string.
+    /// Searches inside a text that is not itself a secret: JSON, a command line or a connection
+    /// string.
     fn text(&mut self, at: &str, text: &str) {
         let before = self.found.len();
         if self.nesting < NESTING_MAX {
@@ -154,8 +156,8 @@ impl<'t> EntrySearch<'t> {
         }
     }
 
-    /// Searches every text below `node` for what is a secret by its own look or by the name next
-    /// to it, so that no member goes unread. `name`: the last part of `at`.
+    /// Searches every string below `node` for secrets that are recognizable by their format or
+    /// their field's name, so that no field is missed. `name` is the last part of `at`.
     pub(crate) fn sweep(&mut self, at: &str, name: &str, node: &TreeNode<'_>) {
         let below = |step: &str| {
             if at.is_empty() {
@@ -218,7 +220,8 @@ impl<'t> EntrySearch<'t> {
     }
 }
 
-/// What an argument sets, and to what: `--api-key=1`, `--api-key 1`, `KEY=1`, `-H "X-Key: 1"`.
+/// The name and value that an argument sets: `--api-key=1`, `--api-key 1`, `KEY=1`, `-H "X-Key:
+/// 1"`.
 fn named<'t>(before: &'t str, argument: &'t str) -> (&'t str, &'t str) {
     let is_header = |name: &str| matches!(name, "--header" | "-H");
     let is_value = before.starts_with("--") && !before.contains('=') && !argument.starts_with("--");

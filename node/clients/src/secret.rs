@@ -9,12 +9,12 @@ use zeroize::Zeroizing;
 pub struct Secret(Zeroizing<String>);
 
 impl Secret {
-    /// Keeps a copy of this text.
+    /// Copies the text into a buffer that is wiped on drop.
     pub fn new(text: &str) -> Self {
         Self(Zeroizing::new(text.to_owned()))
     }
 
-    /// The secret itself: for the gate that is to keep it, and for nothing that prints.
+    /// The secret's value. Pass it only to the gateway for storage, and never print it.
     pub fn expose(&self) -> &str {
         &self.0
     }

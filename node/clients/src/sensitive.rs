@@ -39,13 +39,13 @@ const SECRET_ENDINGS: [&str; 9] = [
 const NOT_SECRET: [&str; 8] = ["dir", "file", "host", "id", "name", "path", "url", "var"];
 /// Extensions of files that hold keys, besides `json`.
 const KEY_FILES: [&str; 8] = ["key", "p12", "p8", "pem", "pfx", "txt", "yaml", "yml"];
-/// A part of an address's path with as many characters, digits among them, counts as a secret.
+/// A URL path segment of at least this length, with letters and digits, counts as a secret.
 const PATH_SECRET_CHARS: usize = 20;
-/// A shorter word after `Bearer` in a comment is one of the sentence.
+/// A shorter word after `Bearer` in a comment counts as prose.
 const COMMENT_SECRET_CHARS: usize = 12;
 /// A shorter value is taken for a setting, such as `false`.
 const LITERAL_SECRET_CHARS: usize = 8;
-/// How the gateway's references to secrets begin.
+/// The prefixes of the gateway's references to secrets.
 const REFERENCES: [&str; 6] = ["cred:", "env:", "exchange:", "file:", "own:", "stored:"];
 
 /// Whether a header, variable, argument or parameter of this name holds a secret.
@@ -59,7 +59,7 @@ pub(crate) fn is_secret_name(name: &str) -> bool {
     (has_ending || words.iter().any(|word| is_of(&SECRET, word))) && !is_of(&NOT_SECRET, last)
 }
 
-/// The secrets that a text shows by itself: keys of known formats, connection strings and the like.
+/// The secrets that are recognizable by format alone, such as API keys and connection strings.
 pub(crate) fn detected(text: &str) -> Vec<&str> {
     let mut found = Vec::new();
     Detector::SecretsV2.each(text, &mut |one| found.extend(text.get(one)));
@@ -120,8 +120,8 @@ fn words(name: &str) -> Vec<&str> {
     words
 }
 
-/// A header's scheme, if it is one whose secret stands after it, and the rest of the value. Blanks
-/// around them do not count, as clients drop them too.
+/// Splits a header value into its scheme, if that is `Bearer` or `Basic`, and the rest. White space
+/// is trimmed, as clients do.
 pub(crate) fn parted(value: &str) -> (Option<&'static str>, &str) {
     let value = value.trim();
     for scheme in ["Bearer", "Basic"] {
@@ -159,7 +159,7 @@ pub(crate) fn is_key_file(value: &str) -> bool {
     is_path && (has_extension || is_known_folder)
 }
 
-/// Whether the client, or the shell before it, puts something else in the place of this value.
+/// Whether the client, or the shell that starts it, substitutes another value for this one.
 pub(crate) fn is_reference(client: Client, value: &str) -> bool {
     // The last two are how OpenCode refers to a secret.
     if ["${", "{env:", "{file:"]
@@ -172,13 +172,14 @@ pub(crate) fn is_reference(client: Client, value: &str) -> bool {
     if client.reference() == TokenReference::Variable("$", "") {
         return names.any(|name| name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'));
     }
-    // Others leave it as it is. A password may well have a `$`, but it is hardly `$API_KEY`.
+    // Other clients do not expand `$`. A password may contain one, but is unlikely to be
+    // `$API_KEY`.
     let name = bare(value).strip_prefix('$').unwrap_or_default();
     let is_of_name = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
     name.starts_with(|c: char| c.is_ascii_uppercase() || c == '_') && name.chars().all(is_of_name)
 }
 
-/// Whether somebody has yet to put a secret here.
+/// Whether the value is a placeholder for a secret, such as `<token>`.
 pub(crate) fn is_placeholder(value: &str) -> bool {
     let begins = |begin: &str| {
         let head = value.get(..begin.len());
@@ -191,8 +192,7 @@ pub(crate) fn is_placeholder(value: &str) -> bool {
         || value.eq_ignore_ascii_case("changeme")
 }
 
-/// The part of a value that lies open: all of it, what stands in for an unset variable, or
-/// nothing.
+/// The plaintext part of a value: all of it, the default for an unset variable, or `None`.
 pub(crate) fn open_part(client: Client, value: &str) -> Option<&str> {
     let value = bare(value);
     if is_reference(client, value) {
@@ -214,8 +214,8 @@ pub(crate) fn is_secret_path(part: &str) -> bool {
         && part.bytes().any(|byte| byte.is_ascii_alphabetic())
 }
 
-/// Secrets in one line of a comment: what follows `Bearer` or `Basic`, and what a member with a
-/// secret's name has, as where an entry was commented out.
+/// Secrets in one line of a comment: the word after `Bearer` or `Basic`, and the value of a field
+/// with a secret's name, as in an entry that was commented out.
 pub(crate) fn in_comment(client: Client, line: &str) -> Vec<&str> {
     let mut found = Vec::new();
     let ends = |c: char| c.is_whitespace() || matches!(c, '*' | '"' | '\'' | '`' | ',');

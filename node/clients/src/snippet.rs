@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::client::{Client, Folders, System, TokenReference};
 use crate::edit::{GateLink, arguments, authorization, question, quoted};
 
-/// What a person needs to let a client use one server. None of it holds a token.
+/// The instructions for connecting a client to one server. They contain no token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snippet {
     /// The text to paste.
@@ -16,9 +16,9 @@ pub struct Snippet {
     pub token: String,
 }
 
-/// The entry for a server that is called `server` in the client, with a variable or a question in
-/// place of the token where the client has them. `system` decides where files are and how
-/// variables are set there; [`System::HERE`] is this one.
+/// Generates the entry for a server that is called `server` in the client, with a variable or a
+/// prompt in place of the token if the client supports one. `system` determines file locations and
+/// how variables are set; [`System::HERE`] is the current one.
 pub fn snippet(client: Client, server: &str, link: &GateLink, system: System) -> Snippet {
     let text = if client == Client::Codex {
         let is_bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
@@ -129,7 +129,7 @@ fn token(client: Client, link: &GateLink, system: System) -> String {
                 _ if is_of_shell => {
                     format!("add `export {variable}=TOKEN` to your shell profile")
                 }
-                // What starts from the desktop does not see the shell's variables.
+                // Applications started from the desktop do not see the shell's variables.
                 System::Mac => format!("run `launchctl setenv {variable} TOKEN` after each login"),
                 System::Linux => format!(
                     "add `{variable}=TOKEN` to `~/.config/environment.d/tollbook.conf` and log in \

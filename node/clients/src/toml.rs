@@ -9,7 +9,7 @@ use crate::error::{FileFault, SyntaxFault};
 use crate::limits::TOML_BYTES_MAX;
 use crate::tree::{TreeMember, TreeNode, TreeText, TreeValue};
 
-/// Reads a whole file. The library refuses what is defined twice, and bounds the depth.
+/// Parses a whole file. The `toml` crate rejects duplicate keys and limits the depth.
 pub(crate) fn parse(text: &str) -> Result<TreeNode<'_>, SyntaxFault> {
     if text.len() > TOML_BYTES_MAX {
         let most = TOML_BYTES_MAX;
@@ -55,7 +55,7 @@ fn node<'a>(text: &'a str, value: Spanned<DeValue<'a>>) -> TreeNode<'a> {
     TreeNode { place, value }
 }
 
-/// Where the comments of a valid file stand.
+/// The byte ranges of the comments in a valid file.
 pub(crate) fn comments(text: &str) -> Vec<Range<usize>> {
     let mut comments = Vec::new();
     let mut at = 0;
@@ -76,7 +76,7 @@ pub(crate) fn comments(text: &str) -> Vec<Range<usize>> {
     comments
 }
 
-/// Bytes of the string that a text begins with, its quotes included.
+/// The length in bytes of the string at the start of `text`, including its quotes.
 fn string(text: &str) -> usize {
     let quote = if text.starts_with('"') { "\"" } else { "'" };
     let long = quote.repeat(3);
@@ -89,7 +89,7 @@ fn string(text: &str) -> usize {
     while let Some(rest) = text.get(at..).filter(|rest| !rest.is_empty()) {
         if rest.starts_with(end) {
             at += end.len();
-            // A long string may end with quotes of its own.
+            // A multi-line string may end with quotes of its own.
             let more = text.get(at..).unwrap_or_default();
             let more = more.len() - more.trim_start_matches(quote).len();
             return at + if end.len() == 3 { more } else { 0 };

@@ -7,8 +7,8 @@ use zeroize::Zeroizing;
 
 use crate::error::{FileFault, SyntaxFault};
 
-/// A text as it is meant. Where it is not as it stands in the file, the copy is wiped when it is
-/// dropped, since it may be a secret.
+/// A string's decoded value. If decoding needed a copy, it is wiped on drop, since it may be a
+/// secret.
 pub(crate) enum TreeText<'a> {
     AsWritten(&'a str),
     Unescaped(Zeroizing<String>),
@@ -18,21 +18,20 @@ pub(crate) enum TreeValue<'a> {
     List(Vec<TreeNode<'a>>),
     Null,
     Object(Vec<TreeMember<'a>>),
-    /// A number, a truth value or a date, as it is written.
+    /// A number, boolean or date, as it is written.
     Plain(&'a str),
     Text(TreeText<'a>),
 }
 
 pub(crate) struct TreeNode<'a> {
-    /// Where the value stands. For a table of TOML: its header, or else the first key that
-    /// names it.
+    /// The value's byte range. For a TOML table: its header, or else the first key that names it.
     pub(crate) place: Range<usize>,
     pub(crate) value: TreeValue<'a>,
 }
 
 pub(crate) struct TreeMember<'a> {
     pub(crate) name: TreeText<'a>,
-    /// Where its name begins.
+    /// The byte offset of its name.
     pub(crate) start: usize,
     pub(crate) node: TreeNode<'a>,
 }
@@ -58,7 +57,7 @@ impl<'a> From<Cow<'a, str>> for TreeText<'a> {
 }
 
 impl<'a> TreeNode<'a> {
-    /// The members of an object; none of anything else.
+    /// An object's fields; empty for any other value.
     pub(crate) fn members(&self) -> &[TreeMember<'a>] {
         match &self.value {
             TreeValue::Object(members) => members,
@@ -66,14 +65,14 @@ impl<'a> TreeNode<'a> {
         }
     }
 
-    /// The member of this name, unless it is null: clients take that for none.
+    /// The field with this name, unless it is null, which clients treat as absent.
     pub(crate) fn member(&self, name: &str) -> Option<&TreeMember<'a>> {
         let mut members = self.members().iter();
         let member = members.find(|member| &*member.name == name)?;
         (!matches!(member.node.value, TreeValue::Null)).then_some(member)
     }
 
-    /// The elements of a list; none of anything else.
+    /// An array's elements; empty for any other value.
     pub(crate) fn elements(&self) -> &[Self] {
         match &self.value {
             TreeValue::List(elements) => elements,
@@ -83,7 +82,7 @@ impl<'a> TreeNode<'a> {
         }
     }
 
-    /// A text, number or truth value: what a variable or an argument can be set to.
+    /// The text of a string, number or boolean, which a variable or an argument can be set to.
     pub(crate) fn scalar(&self) -> Option<&str> {
         match &self.value {
             TreeValue::Plain(text) => Some(text),
@@ -94,7 +93,7 @@ impl<'a> TreeNode<'a> {
 }
 
 impl<'a> TreeMember<'a> {
-    /// The members of what must be an object.
+    /// The value's fields, or an error unless it is an object or null.
     pub(crate) fn object(&self) -> Result<&[Self], SyntaxFault> {
         match &self.node.value {
             TreeValue::Object(members) => Ok(members),
@@ -105,7 +104,7 @@ impl<'a> TreeMember<'a> {
         }
     }
 
-    /// The elements of what must be a list.
+    /// The value's elements, or an error unless it is an array.
     pub(crate) fn list(&self) -> Result<&[TreeNode<'a>], SyntaxFault> {
         match &self.node.value {
             TreeValue::List(elements) => Ok(elements),
@@ -115,7 +114,7 @@ impl<'a> TreeMember<'a> {
         }
     }
 
-    /// What must be a text.
+    /// The value's text, or an error unless it is a string.
     pub(crate) fn text(&self) -> Result<&str, SyntaxFault> {
         match &self.node.value {
             TreeValue::Text(text) => Ok(text),
@@ -125,7 +124,7 @@ impl<'a> TreeMember<'a> {
         }
     }
 
-    /// The refusal of a member that is not what it should be.
+    /// The error for a field of the wrong type.
     pub(crate) fn unlike(&self, wanted: &'static str) -> SyntaxFault {
         let name = (*self.name).to_owned();
         SyntaxFault {

@@ -7,14 +7,14 @@ use crate::classify::{ADDRESSES, address_of};
 use crate::client::{Client, TokenReference};
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 
-/// What happens to a member of a moved entry.
+/// The edit for one field of an imported entry.
 enum Fate {
     Becomes(String),
     Goes,
     Stays,
 }
 
-/// The changes that make an entry lead to the gate.
+/// Adds the edits that point an entry to the gateway.
 pub(super) fn change(
     client: Client,
     text: &str,
@@ -34,7 +34,7 @@ pub(super) fn change(
     });
     let fates: Vec<Fate> = fates.collect();
     let last_kept = fates.iter().rposition(|fate| !matches!(fate, Fate::Goes));
-    // What goes takes the comma behind it along, or at the end the one before it.
+    // A removed field takes its trailing comma with it; at the end, its leading comma.
     let mut kept_end = moved.entry.node.place.start + 1;
     for (index, (member, fate)) in members.iter().zip(fates).enumerate() {
         let place = member.start..member.node.place.end;
@@ -57,7 +57,7 @@ pub(super) fn change(
     }
 }
 
-/// What takes the place of the address, with what the entry lacks to send a token.
+/// The replacement for the URL field, plus any missing fields that are needed to send a token.
 fn way(client: Client, text: &str, moved: &Moved<'_, '_>, address: &TreeMember<'_>) -> String {
     let has = |name: &str| {
         let mut members = moved.entry.node.members().iter();
@@ -66,7 +66,7 @@ fn way(client: Client, text: &str, moved: &Moved<'_, '_>, address: &TreeMember<'
     let (name, to) = match client.reference() {
         TokenReference::Connect => ("command", &moved.link.program),
         TokenReference::Prompt | TokenReference::Variable(..) | TokenReference::VariableByName => {
-            // An address in `url` would be one of the older kind.
+            // Gemini would treat `url` as an SSE server.
             let is_gemini = client == Client::Gemini;
             let name = if is_gemini { "httpUrl" } else { &*address.name };
             (name, &moved.link.endpoint)
@@ -77,14 +77,14 @@ fn way(client: Client, text: &str, moved: &Moved<'_, '_>, address: &TreeMember<'
     if !has("headers") {
         way.push_str(&format!(",{gap}{}", token(client, moved)));
     }
-    // Without a type it would take the gate for a server of the older kind.
+    // Without a `type`, Cline would treat the gateway as an SSE server.
     if client == Client::Cline && !has("type") {
         way.push_str(&format!(",{gap}\"type\": {}", quoted(client.http())));
     }
     way
 }
 
-/// The member by which the client sends the token.
+/// The field with which the client sends the token.
 fn token(client: Client, moved: &Moved<'_, '_>) -> String {
     if client.reference() == TokenReference::Connect {
         return format!("\"args\": {}", arguments(&moved.link));
@@ -93,24 +93,23 @@ fn token(client: Client, moved: &Moved<'_, '_>) -> String {
     format!("\"headers\": {{ \"Authorization\": {value} }}")
 }
 
-/// What happens to a member that is not the address.
+/// The edit for a field other than the URL.
 fn fate(client: Client, moved: &Moved<'_, '_>, member: &TreeMember<'_>) -> Fate {
     let starts_program = client.reference() == TokenReference::Connect;
     match &*member.name {
         "headers" => Fate::Becomes(token(client, moved)),
-        // A program has none of these, and has the two others already.
+        // A stdio entry needs no `type`, and gets its `command` and `args` from other edits.
         "type" | "command" | "args" if starts_program => Fate::Goes,
         "type" if member.node.scalar() == Some("sse") => {
             Fate::Becomes(format!("\"type\": {}", quoted(client.http())))
         }
-        // A second address, which the client passed over.
+        // A second URL, which the client ignored.
         name if ADDRESSES.contains(&name) => Fate::Goes,
         _ => Fate::Stays,
     }
 }
 
-/// What stands between a member and the one before it: a line's end and its indentation, a blank,
-/// or nothing.
+/// The white space before a field: a line break and indentation, a space, or nothing.
 fn gap(text: &str, at: usize) -> &str {
     let before = text.get(..at).unwrap_or_default();
     let line = before.trim_end_matches([' ', '\t']);
@@ -121,7 +120,7 @@ fn gap(text: &str, at: usize) -> &str {
     if before.ends_with(' ') { " " } else { "" }
 }
 
-/// VS Code asks for a token once and keeps it: one more question for each server that moved.
+/// Adds an input prompt for each imported server. VS Code asks for the token once and stores it.
 pub(super) fn prompts(
     text: &str,
     root: &TreeNode<'_>,
@@ -172,7 +171,7 @@ pub(crate) fn question(server: &str) -> String {
     )
 }
 
-/// A text as JSON and TOML both write it.
+/// Quotes a string in a way that is valid in both JSON and TOML.
 pub(crate) fn quoted(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');

@@ -4,7 +4,7 @@ use super::{Moved, TextEdit, quoted};
 use crate::client::Client;
 use crate::tree::{TreeMember, TreeNode};
 
-/// The changes that make an entry lead to the gate.
+/// Adds the edits that point an entry to the gateway.
 pub(super) fn change(
     text: &str,
     root: &TreeNode<'_>,
@@ -49,7 +49,7 @@ pub(super) fn change(
     }
 }
 
-/// Adds a line below the address, with the same indentation and table.
+/// Adds a line below the URL, with the same indentation and table.
 fn add_line(
     text: &str,
     url: &TreeMember<'_>,
@@ -78,7 +78,7 @@ fn remove_lines(text: &str, headers: &TreeMember<'_>, put: &mut impl FnMut(usize
         return;
     }
     if begins(text, &headers.node, '[') {
-        // The blank line that parts the two tables goes too.
+        // Also remove the blank line between the two tables.
         let start = line_start(text, place.start);
         let before = line_start(text, start.saturating_sub(1));
         let between = text.get(before..start).unwrap_or_default();
@@ -90,7 +90,7 @@ fn remove_lines(text: &str, headers: &TreeMember<'_>, put: &mut impl FnMut(usize
     }
 }
 
-/// Puts the token's variable in the place of the headers: `http_headers = { … }`, or several of
+/// Replaces the headers with the token's variable. They are `http_headers = { … }`, or several
 /// `http_headers.NAME = "…"`.
 fn in_braces(
     text: &str,
@@ -135,7 +135,7 @@ fn line_end(text: &str, at: usize) -> usize {
     after.find('\n').map_or(text.len(), |end| at + end + 1)
 }
 
-/// How the line before this place ends, or else the first line.
+/// The line ending (LF or CRLF) before this offset, or else that of the first line.
 fn line_feed(text: &str, at: usize) -> &'static str {
     let before = text.get(..at).unwrap_or_default();
     let first = text.split_inclusive('\n').next().unwrap_or_default();

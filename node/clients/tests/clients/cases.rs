@@ -8,7 +8,7 @@ use tollbook_clients::{Client, Does, GateLink, SkipReason, read};
 
 use crate::common::{GATE, link, said};
 
-/// Writes what is expected of cases that have nothing yet. Read it before it is committed.
+/// Set this variable to write the missing golden files. Review them before committing.
 const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
 
 fn beside(case: &Path, end: &str) -> PathBuf {
@@ -17,7 +17,7 @@ fn beside(case: &Path, end: &str) -> PathBuf {
     name.into()
 }
 
-/// The files of the folder, but for what stands beside them.
+/// The input files, without their golden files.
 fn cases() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
     let entries = fs::read_dir(folder).expect("it is there");

@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use tollbook_clients::{Client, Does, GateLink, Import, OpenSecret, ServerEntry, read, variable};
 
-/// The host of the gate in all files.
+/// The gateway's host in all test files.
 pub(crate) const GATE: &str = "gate.acme.example";
 
-/// A way to the gate whose parts are easy to find in a file.
+/// A gateway link whose parts are easy to find in a file.
 pub(crate) fn link(server: &str) -> GateLink {
     GateLink {
         endpoint: format!("@{{endpoint:{server}}}"),
@@ -17,13 +17,13 @@ pub(crate) fn link(server: &str) -> GateLink {
     }
 }
 
-/// The file after an import of all that moves.
+/// The file after importing all entries that can be moved.
 pub(crate) fn edited(import: &Import<'_>) -> String {
     let edited = import.edit(|server| Some(link(server.name())));
     edited.expect("what comes out can be read").to_string()
 }
 
-/// What an import of this text does, and the text afterwards, if it is another.
+/// The import report for this text, and the rewritten text if it differs.
 pub(crate) fn said(client: Client, text: &str) -> (Value, Option<String>) {
     let import = match read(client, text, &[GATE]) {
         Ok(import) => import,

@@ -29,7 +29,7 @@ fn mode(path: &Path) -> u32 {
         & 0o7777
 }
 
-/// A client's file that everybody may read.
+/// A world-readable client file.
 fn file() -> (TempDir, PathBuf) {
     let folder = TempDir::new().expect("there is room");
     let path = folder.path().join("mcp.json");
@@ -83,7 +83,7 @@ fn a_file_that_has_changed_stays_as_it_is() {
     write(&path, "{ \"later\": 1 }");
     assert!(matches!(undo(&path), Err(FileError::Changed { .. })));
     assert_eq!(text(&path), "{ \"later\": 1 }");
-    // A second import would lose the first one's old file.
+    // A second import would lose the first one's backup.
     let found = open(&path).expect("it is a file");
     assert!(matches!(found.replace(NEW), Err(FileError::Kept { .. })));
     assert_eq!(
@@ -97,7 +97,7 @@ fn a_crash_between_two_steps_is_mended_by_the_next_command() {
     let (folder, path) = file();
     let old = folder.path().join("mcp.json.tollbook-old.0123456789abcdef");
     let new = folder.path().join("mcp.json.tollbook-new");
-    // The copy is there, and the file is not yet another.
+    // The backup exists, but the file has not been replaced yet.
     write(&old, OLD);
     write(&new, "half");
     undo(&path).expect("there is nothing to restore");

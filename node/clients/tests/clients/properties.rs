@@ -9,7 +9,7 @@ use tollbook_clients::{Client, Does, files, read};
 
 use crate::common::{GATE, edited};
 
-/// Tries a property as often. The seed of one that fails is printed.
+/// Runs a property `cases` times. The seed of a failure is printed.
 fn runs(cases: u32) -> ProptestConfig {
     ProptestConfig {
         cases,
@@ -18,7 +18,7 @@ fn runs(cases: u32) -> ProptestConfig {
     }
 }
 
-/// What may stand between two parts of a file.
+/// White space and comments that may separate two tokens.
 fn gap() -> impl Strategy<Value = &'static str> {
     let gaps = [
         "",
@@ -32,7 +32,7 @@ fn gap() -> impl Strategy<Value = &'static str> {
     prop::sample::select(gaps.to_vec())
 }
 
-/// An entry of each kind, with what stands between its parts. Whether it moves.
+/// An entry of each kind with varying white space, and whether an import moves it.
 fn entry() -> impl Strategy<Value = (String, bool)> {
     (0..7, gap(), gap(), "[a-z]{0,8}").prop_map(|(kind, one, two, word)| {
         let url = format!("\"url\":{one}\"https://{word}x.example/mcp\"");
@@ -62,7 +62,7 @@ fn entry() -> impl Strategy<Value = (String, bool)> {
     })
 }
 
-/// The clients that keep JSON and to whose files an import adds nothing.
+/// The JSON clients whose files an import changes only inside the entries.
 fn client() -> impl Strategy<Value = Client> {
     let clients = [
         Client::ClaudeCode,
@@ -87,7 +87,7 @@ proptest! {
         end in gap(),
     ) {
         let holder = if client == Client::Zed { "context_servers" } else { "mcpServers" };
-        // What stands around the moved entries, in its order.
+        // The text around the moved entries, in order.
         let mut around = vec![format!("{begin}{{\"a\":[1,{{}}],{end}\"{holder}\":{{")];
         let mut text = around[0].clone();
         for (index, ((entry, moves), before, after)) in entries.iter().enumerate() {
@@ -117,7 +117,7 @@ proptest! {
             rest = found.unwrap_or_default().1;
         }
         prop_assert!(new.starts_with(around[0].as_str()) && rest.is_empty());
-        // All that moved leads to the gate, and no secret is left.
+        // Every moved entry points to the gateway, and no secret remains.
         prop_assert_eq!(new.matches("@{endpoint:").count(), around.len() - 1);
         prop_assert!(!new.contains("s-") && !new.contains("?key="));
         let again = read(client, &new, &[GATE]).expect("it is valid still");
@@ -138,12 +138,12 @@ proptest! {
     }
 }
 
-/// An entry of Codex in each way to write it, and whether it moves.
+/// A Codex entry: its layout, whether it has a secret, and whether its headers come first.
 fn toml_entry() -> impl Strategy<Value = (usize, bool, bool)> {
     (0..5_usize, any::<bool>(), any::<bool>())
 }
 
-/// Entries as lines below `[mcp_servers]`, and as tables behind those.
+/// Writes entries as lines below `[mcp_servers]`, followed by those that are tables.
 fn toml_text(entries: &[(usize, bool, bool)], end: &str) -> String {
     let (mut lines, mut tables) = ("[mcp_servers]\n".to_owned(), String::new());
     for (index, (layout, has_secret, is_first)) in entries.iter().enumerate() {
@@ -219,7 +219,7 @@ proptest! {
     }
 }
 
-/// Pieces of files, whole and cut, and anything else.
+/// Complete and partial fragments of files, and arbitrary text.
 fn part() -> impl Strategy<Value = String> {
     let parts = [
         "{",

@@ -29,7 +29,7 @@ fn each_sample_becomes_what_is_expected_byte_for_byte() {
     }
 }
 
-/// No secret stands in what a program may log.
+/// Asserts that no secret appears in the `Debug` output, which may be logged.
 fn nothing_tells(said: &Value, logged: &str, name: &str) {
     let entries = said["entries"].as_array().into_iter().flatten();
     for secret in entries.flat_map(|entry| entry["secrets"].as_array().into_iter().flatten()) {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use tollbook_clients::{Client, Folders, System, read};
 
-/// The places of the secrets in a file.
+/// The locations of the secrets in a file.
 fn places(client: Client, file: &Value) -> Vec<String> {
     let text = file.to_string();
     let import = read(client, &text, &[]).unwrap();
