@@ -1,4 +1,5 @@
-//! Commits a second on `RocksDB`, at 1, 16 and 256 at once: `cargo run --example commits [DIR]`.
+//! Measures commit throughput on `RocksDB` at several levels of concurrency:
+//! `cargo run --example commits [DIR]`.
 #![expect(clippy::print_stdout, reason = "a measurement prints")]
 #![expect(clippy::disallowed_methods, reason = "a measurement takes the time")]
 

@@ -28,7 +28,7 @@ const MESSAGES: u32 = 100_000;
 const WITHIN: Duration = Duration::from_secs(10);
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// Answers with eight bytes; counts a channel's messages and says how many there were.
+/// Answers each call with eight bytes, and each channel with the number of its messages.
 struct Server;
 
 impl Service for Server {
@@ -46,7 +46,7 @@ impl Service for Server {
             while channel.receive.recv().await.is_some() {
                 count += 1;
             }
-            // Who asked has gone if this fails.
+            // This fails only if the client has disconnected.
             drop(channel.send.send(count.to_be_bytes().to_vec().into()).await);
         })
     }
@@ -87,7 +87,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let (stop, stopped) = oneshot::channel::<()>();
     let (tell, told) = oneshot::channel();
-    // Each node on a runtime of its own thread, as in the program.
+    // Each node has its own thread and runtime, as in production.
     let server = thread::spawn(move || {
         runtime()?.block_on(async {
             listener.serve(Arc::new(Server));
@@ -156,7 +156,7 @@ async fn pipelined_quic(quic: &Quic, to: &Addressee) -> Result<f64, Box<dyn Erro
     Ok(f64::from(MESSAGES) / begun.elapsed().as_secs_f64())
 }
 
-/// Length, message; a length of nothing ends, and the count comes back.
+/// Reads length-prefixed messages. A zero length ends the stream, and the server returns the count.
 async fn serve_tcp(listener: TcpListener) -> std::io::Result<()> {
     loop {
         let (mut stream, _) = listener.accept().await?;

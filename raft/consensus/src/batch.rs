@@ -28,7 +28,7 @@ use crate::limits::{
 use crate::stats::{StatCounters, add};
 use crate::waiters::{ResultSender, Waiters, fail};
 
-/// A command on its way to a batch.
+/// A command that is waiting to be batched.
 #[derive(Debug)]
 pub(crate) struct Queued {
     command: Vec<u8>,
@@ -37,7 +37,7 @@ pub(crate) struct Queued {
     _room: Option<OwnedSemaphorePermit>,
 }
 
-/// Where commands are put.
+/// The sending side of the command queue.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandQueue {
     queue: mpsc::Sender<Queued>,
@@ -47,7 +47,7 @@ pub(crate) struct CommandQueue {
     counters: Arc<StatCounters>,
 }
 
-/// A command that is being committed. Dropped, the command may be committed all the same.
+/// A command that is being committed. Dropping this future does not cancel the commit.
 #[derive(Debug)]
 #[must_use = "what the command came to is known only to who awaits it"]
 pub struct Committing {
@@ -60,7 +60,7 @@ impl Future for Committing {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut self.answer {
             Err(refused) => Poll::Ready(Err(*refused)),
-            // An answer that was dropped is one of a node that ended with the batch on its way.
+            // The sender is dropped if the node stops while the batch is in flight.
             Ok(answer) => Pin::new(answer)
                 .poll(context)
                 .map(|answer| answer.unwrap_or(Err(CommitError::Unknown))),
@@ -82,7 +82,8 @@ impl CommandQueue {
         )
     }
 
-    /// Encodes the command on the caller's thread and queues it, or refuses.
+    /// Encodes the command on the caller's thread and queues it. Fails if the command is too large,
+    /// or the queue is full or closed.
     pub(crate) fn commit(&self, command: &Command) -> Committing {
         let (answer, answered) = oneshot::channel();
         let command = codec::encode_command(command);
@@ -125,7 +126,7 @@ impl CommandQueue {
     }
 }
 
-/// Packs and proposes until `stop` is called and all that was queued is done.
+/// Batches and proposes commands until `stop` is cancelled and the queue is drained.
 pub(crate) struct Proposer<E: Engine> {
     pub(crate) way: LeaderRoute<E>,
     pub(crate) queued: mpsc::Receiver<Queued>,
@@ -134,10 +135,10 @@ pub(crate) struct Proposer<E: Engine> {
     pub(crate) stop: CancellationToken,
 }
 
-/// A proposed batch, until it is settled or given up.
+/// Proposed batches that have not yet been applied or abandoned.
 type InFlight = FuturesUnordered<BoxFuture<'static, (u64, Result<(), CommitError>)>>;
 
-/// The next batch. Holds one command more when that did not fit.
+/// The next batch. `next` holds the first command that did not fit.
 #[derive(Debug, Default)]
 struct Gathering {
     commands: Vec<Queued>,
@@ -171,8 +172,8 @@ impl Gathering {
 }
 
 impl<E: Engine> Proposer<E> {
-    /// One batch is on its way while the next gathers. Only full ones go beside it: more, smaller
-    /// entries would wait for more syncs.
+    /// One batch is in flight while the next is collected. Only full batches are proposed
+    /// concurrently, because more and smaller entries would wait for more syncs.
     pub(crate) async fn run(mut self) {
         let mut in_flight = InFlight::new();
         let mut unsettled = BTreeSet::new();
@@ -195,13 +196,13 @@ impl<E: Engine> Proposer<E> {
             let oldest = unsettled.first().copied().unwrap_or(sequence);
             let told_apart = sequence.saturating_sub(oldest) + 1 < BATCHES_TOLD_APART;
             if !gathering.commands.is_empty() && in_flight.len() < room && told_apart {
-                // Who is ready to add a command does so first: fewer, larger entries cost less.
+                // Let ready tasks add their commands first: fewer, larger entries are cheaper.
                 if turns > 0 && !gathering.is_full() {
                     turns -= 1;
                     tokio::task::yield_now().await;
                     continue;
                 }
-                // Each turn is a system call, which is wasted while commands come one at a time.
+                // Each yield costs a system call, which is wasted if commands arrive singly.
                 let is_busy = gathering.commands.len() > 1;
                 turns = if is_busy { GATHER_TURNS } else { 0 };
                 sequence += 1;
@@ -247,8 +248,8 @@ impl<E: Engine> Proposer<E> {
 }
 
 impl<E: Engine> Drop for Proposer<E> {
-    /// Dropped with its runtime: who still waits learns it from the closed channels, as from any
-    /// end of the process. Those queued were never proposed.
+    /// Runs when the runtime shuts down. Callers with batches in flight see their channels close.
+    /// Commands still in the queue were never proposed.
     fn drop(&mut self) {
         self.queued.close();
         while let Ok(queued) = self.queued.try_recv() {
@@ -285,7 +286,8 @@ mod tests {
     }
 
     proptest! {
-        /// All commands leave, in order, in batches within both limits, but for one alone.
+        /// All commands are batched in order. Only a batch of one command may exceed the byte
+        /// limit.
         #[test]
         fn batches_keep_to_their_limits_and_the_order(
             sizes in prop::collection::vec(
@@ -311,7 +313,7 @@ mod tests {
                 prop_assert!(batch.len() <= BATCH_COMMANDS_LIMIT);
                 prop_assert!(bytes <= BATCH_BYTES_LIMIT || batch.len() == 1);
             }
-            // No batch could have taken the first of the next.
+            // No batch had room for the first command of the next batch.
             for pair in batches.windows(2) {
                 let bytes = pair[0].iter().sum::<usize>() + pair[1][0];
                 prop_assert!(pair[0].len() == BATCH_COMMANDS_LIMIT || bytes > BATCH_BYTES_LIMIT);

@@ -15,7 +15,8 @@ use crate::state_machine::ConsensusCore;
 use crate::types::{NodeId, TypeConfig};
 use crate::wire::{ChangeError, MemberChange};
 
-/// Commits a change, if this node leads, and returns when it is applied here.
+/// Commits a membership change and waits until it is applied locally. Fails unless this node is the
+/// leader.
 pub(crate) async fn apply<E: Engine>(
     raft: &ConsensusCore<E>,
     peers: &Peers,
@@ -47,7 +48,8 @@ pub(crate) async fn apply<E: Engine>(
             }
             ChangeMembers::RemoveNodes(BTreeSet::from([node]))
         }
-        // openraft would take no more proposals until another node leads: a lone one never does.
+        // openraft would reject proposals until another node leads, which never happens in a
+        // single-node cluster.
         MemberChange::Transfer { node } if raft.metrics().borrow_watched().id == node => {
             return Ok(());
         }
@@ -91,7 +93,7 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> ChangeError {
     }
 }
 
-/// What would harm is refused before anything is proposed.
+/// Rejects a harmful change before anything is proposed.
 fn check<E: Engine>(raft: &ConsensusCore<E>, change: &MemberChange) -> Result<(), ChangeError> {
     if !raft.is_leader() {
         let leader = raft.metrics().borrow_watched().current_leader;
@@ -132,9 +134,9 @@ fn is_member<E: Engine>(raft: &ConsensusCore<E>, node: NodeId) -> bool {
     membership.get_node(&node).is_some()
 }
 
-/// For one entry of a change. A leader that has lost its quorum would wait for ever.
+/// Timeout for each entry of a change. A leader that has lost its quorum would wait forever.
 const CHANGE_COMMITTED_WITHIN: Duration = Duration::from_secs(4);
-/// Entries that a learner may lack and be promoted.
+/// How many entries a learner may lag behind and still be promoted.
 const LEARNER_LAG_ENTRIES: u64 = 1000;
 
 fn is_caught_up<E: Engine>(raft: &ConsensusCore<E>, node: NodeId) -> bool {
@@ -148,7 +150,8 @@ fn is_caught_up<E: Engine>(raft: &ConsensusCore<E>, node: NodeId) -> bool {
     matched.is_some_and(|matched| matched.index.saturating_add(LEARNER_LAG_ENTRIES) >= last)
 }
 
-/// The change itself needs a majority of all, what comes after it a majority of the rest.
+/// Whether enough voters respond to remove `node`. The change needs a majority of all voters, and
+/// later entries need a majority of the remaining ones.
 fn has_quorum_without<E: Engine>(
     raft: &ConsensusCore<E>,
     voters: &BTreeSet<NodeId>,
@@ -169,5 +172,5 @@ fn has_quorum_without<E: Engine>(
     answering.len() > voters.len() / 2 && of_rest > rest / 2
 }
 
-/// Some heartbeats long.
+/// A voter counts as responding if it was heard from within this time, which is several heartbeats.
 const VOTER_HEARD_WITHIN: Duration = Duration::from_secs(2);

@@ -15,18 +15,17 @@ use crate::peers::{LastContact, Peers};
 use crate::state_machine::ConsensusCore;
 use crate::types::NodeId;
 
-/// Between two looks of a leader at its clock.
 const CLOCK_CHECK_EVERY: Duration = Duration::from_secs(1);
-/// A voter that was heard within this can take over.
+/// Only a voter that was heard from within this time is offered leadership.
 const SUCCESSOR_HEARD_WITHIN: Duration = Duration::from_secs(2);
 
-/// Whether this node's clock is too far ahead of the median of its voters'.
+/// Whether this node's clock is too far ahead of the median of the voters' clocks.
 pub(crate) fn is_ahead<E: Engine>(raft: &ConsensusCore<E>, peers: &Peers) -> bool {
     let voters = voters(raft, peers);
     is_beyond(0, median(&voters))
 }
 
-/// Hands leadership over for as long as this node leads and must not propose.
+/// Transfers leadership whenever this node is the leader and its clock is too far ahead.
 pub(crate) async fn watch<E: Engine>(
     raft: ConsensusCore<E>,
     peers: Peers,
@@ -49,7 +48,7 @@ pub(crate) async fn watch<E: Engine>(
     }
 }
 
-/// The voter with a good clock that has come furthest.
+/// The most up-to-date voter whose clock is not too far ahead.
 fn successor<E: Engine>(raft: &ConsensusCore<E>, peers: &Peers) -> Option<NodeId> {
     let voters = voters(raft, peers);
     let median = median(&voters);
@@ -64,7 +63,7 @@ fn successor<E: Engine>(raft: &ConsensusCore<E>, peers: &Peers) -> Option<NodeId
         .map(|(node, _)| *node)
 }
 
-/// The voters that were ever heard, and this node, from the one furthest behind on.
+/// This node and the voters that it has ever heard from, sorted by clock offset, slowest first.
 fn voters<E: Engine>(raft: &ConsensusCore<E>, peers: &Peers) -> Vec<(NodeId, LastContact)> {
     let heard = peers.heard();
     let of = |node| {
@@ -79,7 +78,7 @@ fn voters<E: Engine>(raft: &ConsensusCore<E>, peers: &Peers) -> Vec<(NodeId, Las
     voters
 }
 
-/// Of two the one behind: time that stands still for a while harms less than one that has leapt.
+/// The lower median: a log time that stalls for a while does less harm than one that jumps ahead.
 fn median(voters: &[(NodeId, LastContact)]) -> i64 {
     let middle = voters.len().saturating_sub(1) / 2;
     voters.get(middle).map_or(0, |(_, heard)| heard.ahead_us)

@@ -51,11 +51,11 @@ use crate::waiters::Waiters;
 use crate::wire::{ChangeError, MemberChange};
 use crate::workers::{Away, Workers};
 
-/// Between two looks at whether the consensus core still runs.
+/// Interval between checks that the consensus core is still running.
 const LOOK_FOR_FAILURE_EVERY: Duration = Duration::from_millis(100);
 
-/// A node of the cluster. Clones are the same node; it runs until [`Cluster::shutdown`], whether
-/// handles are dropped or not.
+/// A handle to this cluster node. Clones refer to the same node, which runs until
+/// [`Cluster::shutdown`] even if all handles are dropped.
 #[derive(Clone)]
 pub struct Cluster {
     replica: Replica,
@@ -69,7 +69,7 @@ pub struct Cluster {
     ended: watch::Receiver<bool>,
 }
 
-/// A node, and what drives it.
+/// A started node, and the future that runs it.
 pub type StartedHere = Result<(Cluster, BoxFuture<'static, ()>), StartError>;
 
 impl std::fmt::Debug for Cluster {
@@ -81,8 +81,9 @@ impl std::fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// Starts a node on threads of its own and returns when it has replayed its log: a lone voter
-    /// leads by then. The engine is released when the node has shut down, or did not start.
+    /// Starts a node on its own threads and returns once it has replayed its Raft log. A single
+    /// voter is the leader by then. The engine is released when the node shuts down or fails to
+    /// start.
     ///
     /// Boxed, so that consensus is compiled in this crate and not again in each that starts a node.
     #[cfg(feature = "rocksdb")]
@@ -125,7 +126,7 @@ impl Cluster {
             let finished = runtime.block_on(node);
             let (workers, refused) =
                 finished.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
-            // Tasks hold the engine until their runtime is gone, and threads until they end.
+            // Tasks hold the engine until their runtime is dropped, and threads until they exit.
             drop(runtime);
             workers.join();
             if let Some((started, error)) = refused {
@@ -152,13 +153,13 @@ impl Cluster {
         Ok((cluster, Box::pin(run)))
     }
 
-    /// The log and the state.
+    /// The handle for reading the state and committing commands.
     #[must_use]
     pub const fn replica(&self) -> &Replica {
         &self.replica
     }
 
-    /// Who else there is.
+    /// The handle for cluster membership and the leader.
     #[must_use]
     pub const fn members(&self) -> &Members {
         &self.replica.members
@@ -185,21 +186,21 @@ impl Cluster {
         self.replica.catch_up().await
     }
 
-    /// The newest seal that may be signed: committed, applied, covered by a sync of this node's
-    /// own log, its segments on disk. A replay after a crash may offer older ones again.
+    /// The newest seal that may be signed: it is committed and applied, and its Raft entry and
+    /// segments are synced on this node. A replay after a crash may publish older seals again.
     #[must_use]
     pub fn sealed(&self) -> watch::Receiver<Option<Sealed>> {
         self.sealed.clone()
     }
 
-    /// How far down this node's book reaches: one that joined late gets what is below from the
-    /// others.
+    /// How much of the audit log this node has. A node that joined late backfills older segments
+    /// from its peers.
     #[must_use]
     pub fn reach(&self) -> watch::Receiver<Reach> {
         self.reach.clone()
     }
 
-    /// Deletes what of this node's book the cluster has pruned.
+    /// A handle for deleting the local segments that the cluster has pruned.
     #[must_use]
     pub fn old_segments(&self) -> OldSegments {
         self.old.clone()
@@ -211,8 +212,8 @@ impl Cluster {
         &self.payloads
     }
 
-    /// The thread that consensus runs on. What commits much costs least there, since nobody is
-    /// woken on another one. It must not block, and ends with the node.
+    /// The runtime of the consensus thread. Committing is cheapest there, because it needs no
+    /// cross-thread wake-ups. Its tasks must not block, and they stop with the node.
     #[must_use]
     pub const fn thread(&self) -> &Handle {
         &self.thread
@@ -250,21 +251,20 @@ impl Cluster {
         self.members().connect(node, within).await
     }
 
-    /// Stops the node: refuses new commands, finishes those it has, flushes state and book, and
-    /// releases the engine. Returns when that is done. Safe to call twice.
+    /// Stops the node and waits until it has stopped: rejects new commands, finishes queued ones,
+    /// flushes the state and the audit log, and releases the engine. Safe to call twice.
     pub async fn shutdown(&self) {
         self.stop.cancel();
-        // An error means that the thread is gone, which is what is waited for.
+        // An error means that the thread has exited, so the node has stopped too.
         drop(self.ended.clone().wait_for(|ended| *ended).await);
     }
 
-    /// Resolves when the node has ended, orderly or not.
+    /// Resolves when the node has stopped, gracefully or not.
     pub async fn ended(&self) {
         drop(self.ended.clone().wait_for(|ended| *ended).await);
     }
 }
 
-/// A running node.
 struct RunningNode<E: Engine> {
     raft: ConsensusCore<E>,
     tasks: TaskTracker,
@@ -275,7 +275,7 @@ struct RunningNode<E: Engine> {
 }
 
 impl<E: Engine> RunningNode<E> {
-    /// Until shutdown is asked for, or openraft gives up.
+    /// Runs until shutdown is requested or openraft fails.
     async fn run(self) {
         let Self {
             raft,
@@ -287,9 +287,9 @@ impl<E: Engine> RunningNode<E> {
         } = self;
         let failed = failure(&raft);
         tokio::select! {
-            // Ends when it is asked to and all that was queued is answered.
+            // Returns once shutdown is requested and all queued commands are answered.
             () = proposer.run() => {}
-            // All who wait are let go by the drop of the proposer.
+            // Dropping the proposer wakes all waiting callers.
             _ = failed => drop(fatal.fail(FatalFailure::Core)),
         }
         stop.cancel();
@@ -297,16 +297,15 @@ impl<E: Engine> RunningNode<E> {
         if let Err(error) = raft.shutdown().await {
             tracing::error!(%error, "the consensus core failed while the node was stopping");
         }
-        // The last handle. The log store and the state machine went with the core; the flusher
-        // and the keeper follow, and the keeper flushes.
+        // This is the last handle. The log store and the state machine were dropped with the core.
+        // The `Flusher` and the `Keeper` stop next, and the `Keeper` flushes the state.
         drop(raft);
         tasks.close();
         tasks.wait().await;
     }
 }
 
-/// Until openraft gives up. It tells of its metrics several times an entry, so they are looked at
-/// from time to time instead.
+/// Resolves when openraft fails. Polls its metrics, because they change several times per entry.
 async fn failure<E: Engine>(raft: &ConsensusCore<E>) {
     let metrics = raft.metrics();
     while metrics.borrow_watched().running_state.is_ok() {
@@ -314,7 +313,7 @@ async fn failure<E: Engine>(raft: &ConsensusCore<E>) {
     }
 }
 
-/// What all parts of a node share.
+/// State shared by all parts of a node.
 struct ClusterShared<E> {
     engine: Arc<E>,
     fatal: Fatal,
@@ -324,7 +323,7 @@ struct ClusterShared<E> {
     held: RetainedEntries,
 }
 
-/// What the parts tell the outside.
+/// The watch channels and handles that a node's parts expose.
 struct Feeds<E> {
     backfill: Arc<Backfill<E>>,
     payloads: Payloads,
@@ -354,7 +353,8 @@ async fn launch<E: Engine>(
     let started = start_parts(&options, &shared, &peers, workers).await;
     let (raft, state, feeds) = match started {
         Ok(started) => started,
-        // What made it fail says more than that it failed; and who is refused writes no more.
+        // Prefer the underlying fatal failure as the cause. A node that fails to start writes
+        // nothing more.
         Err(error) => {
             transport.close().await;
             return Err(shared.fatal.refuse().map_or(error, StartError::Failure));
@@ -436,7 +436,7 @@ fn this_node(options: &ClusterOptions) -> ThisNode {
     }
 }
 
-/// Tells clusters apart, on the wire and in certificates: no two share an origin.
+/// Derives the cluster ID, used in peer messages and certificates, from the unique log ID.
 #[must_use]
 pub fn cluster_id(origin: &str) -> [u8; 16] {
     let hash = blake3::derive_key("tollbook 1 cluster id", origin.as_bytes());
@@ -504,7 +504,7 @@ async fn start_parts<E: Engine>(
         raft.wait_for_recovery(None).await.map_err(refused)?;
         check.check()?;
     } else {
-        // What the others committed is heard from them, which may take as long as it takes.
+        // Only the peers know what is committed, and hearing from them may take any time.
         let members = Members::new(&raft, peers.clone());
         workers
             .tasks()
@@ -521,7 +521,7 @@ async fn start_parts<E: Engine>(
     Ok((raft, state, feeds))
 }
 
-/// The log, and the thread that syncs it where a sync takes long.
+/// Creates the Raft log store, and starts the thread that performs slow syncs.
 fn start_log<E: Engine>(
     shared: &ClusterShared<E>,
     workers: &mut Workers,
@@ -533,8 +533,8 @@ fn start_log<E: Engine>(
     Ok(LogStore::new(engine, flusher, fatal))
 }
 
-/// Starts openraft and listens to peers. A new directory begins its cluster, a lone voter elects
-/// itself at once.
+/// Starts openraft and serves peers. Bootstraps the cluster if the data directory is new, and a
+/// single voter elects itself immediately.
 async fn start_raft<E: Engine>(
     options: &ClusterOptions,
     peers: &Peers,
@@ -543,7 +543,8 @@ async fn start_raft<E: Engine>(
     log: LogStore<E>,
     machine: StateMachine<E>,
 ) -> Result<(ConsensusCore<E>, Arc<Backfill<E>>), StartError> {
-    // Who has signed has had a log. Empty, its disk is lost, and it would vote for what it forgot.
+    // A node that has signed once had a Raft log. If it is empty now, the disk was lost, and the
+    // node would vote without knowing what it had acknowledged.
     if is_empty(&*shared.engine)?
         && let Some(signed) = options.max_signed
     {
@@ -563,7 +564,7 @@ async fn start_raft<E: Engine>(
     if options.begins {
         let members = BTreeMap::from([(me, options.peer.clone())]);
         match raft.initialize(members).await {
-            // The directory is not new.
+            // `NotAllowed` means that the data directory is already initialized.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => return Err(refused(error)),
         }
@@ -585,7 +586,7 @@ async fn start_raft<E: Engine>(
         backfill::limits::BYTES_PER_SECOND,
         Arc::new(move || look_at(&state, |s| s.pruned().map_or(0, |pruned| pruned.before))),
     ));
-    // The others may be waiting for this node's answers to get on at all.
+    // Serve now: the peers may be unable to make progress without this node's responses.
     peers.transport().serve(Arc::new(Served {
         raft: raft.clone(),
         peers: peers.clone(),
@@ -611,7 +612,7 @@ async fn start_raft<E: Engine>(
     Ok((raft, backfill))
 }
 
-/// Fetches the segments and payloads that this node lacks. A contradiction ends the node.
+/// Fetches the segments and payloads that this node lacks. An inconsistency is fatal to the node.
 fn start_filling<E: Engine>(
     backfill: &Arc<Backfill<E>>,
     repair: PayloadRepair,

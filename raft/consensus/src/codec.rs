@@ -22,38 +22,34 @@ const MEMBERSHIP: u8 = 2;
 /// Why stored bytes cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum StoredBytesError {
-    /// The check at the end does not fit the bytes.
+    /// The checksum does not match.
     #[error("stored bytes are damaged")]
     Damaged,
-    /// The bytes are whole, but not what belongs there.
+    /// The checksum matches, but the content is invalid.
     #[error("stored bytes are malformed")]
     Malformed,
     /// Written by a newer version.
     #[error("stored bytes have format version {version}, but this binary supports {known}")]
     Version {
-        /// The first byte.
         version: u8,
-        /// What it must be.
         known: u8,
     },
-    /// The entry is of another place in the log.
+    /// The entry belongs at another log index.
     #[error("found entry {found} where entry {wanted} was expected")]
     WrongPlace {
-        /// Where it was read.
         wanted: u64,
-        /// Where it says that it belongs.
         found: u64,
     },
 }
 
-/// How far the state machine has come, as stored with the state.
+/// The last applied entry and the membership, as stored with the state.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AppliedMark {
     pub(crate) applied: LogId,
     pub(crate) membership: StoredMembership,
 }
 
-/// About how many bytes an entry's content has.
+/// The approximate size of an entry's content.
 pub(crate) fn payload_bytes(entry: &LogEntry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(proposal) => proposal.batch.len(),
@@ -211,7 +207,7 @@ pub(crate) fn put_peer(out: &mut Vec<u8>, peer: &Peer) {
     out.put_slice(&peer.certificate);
 }
 
-/// Refuses what another version wrote, by its first byte.
+/// Rejects an unsupported format version.
 pub(crate) const fn check_version(version: u8) -> Result<(), StoredBytesError> {
     if version == FORMAT {
         Ok(())
@@ -221,7 +217,7 @@ pub(crate) const fn check_version(version: u8) -> Result<(), StoredBytesError> {
     }
 }
 
-/// Reads bytes whose check was right.
+/// A cursor over stored bytes whose checksum has been verified.
 pub(crate) struct StoredBytes<'a>(&'a [u8]);
 
 impl<'a> StoredBytes<'a> {
@@ -325,7 +321,7 @@ impl<'a> StoredBytes<'a> {
         }
     }
 
-    /// Frames and records hold 32 bits of it.
+    /// Node IDs must fit in 32 bits, their width in frames and records.
     pub(crate) fn node_id(&mut self) -> Result<u64, StoredBytesError> {
         let id = self.u64()?;
         u32::try_from(id)
@@ -342,7 +338,7 @@ impl<'a> StoredBytes<'a> {
         }
     }
 
-    /// Ids ascend: the same membership has one encoding.
+    /// IDs must ascend, so that each membership has exactly one encoding.
     pub(crate) fn membership(&mut self) -> Result<RaftMembership, StoredBytesError> {
         let mut configs = Vec::new();
         for _ in 0..self.count()? {
@@ -456,8 +452,8 @@ mod tests {
             prop_assert!(decode_entry(entry.log_id.index, &row.slice(..at)).is_err());
         }
 
-        /// Bytes with a right check that nobody of ours wrote are refused, or mean what these
-        /// bytes and no others mean.
+        /// A modified row with a valid checksum is either rejected, or decodes to a value that
+        /// encodes to the same bytes.
         #[test]
         fn forged_rows_are_refused_or_read_in_one_way(
             entry in entry(),

@@ -40,76 +40,75 @@ use crate::options::WallClock;
 use crate::transport::LinkError;
 use crate::types::NodeId;
 
-/// How long a node that is asked waits for its own book to reach the size.
+/// How long a voter waits for its own audit log to reach the requested size.
 const SIZE_REACHED_WITHIN: Duration = Duration::from_secs(2);
-/// How long a question waits for its answer: longer than who is asked may wait.
+/// Timeout of a cosigning request. Longer than the voter's own wait.
 const COSIGN_ANSWERED_WITHIN: Duration = Duration::from_secs(3);
-/// A newest size without a note is tried again so often, so that a quiet cluster's last records
-/// get theirs once enough voters are back.
+/// Retry interval while the newest size has no signed checkpoint, so that an idle cluster's last
+/// records are signed once enough voters are back.
 const COSIGN_RETRY_EVERY: Duration = Duration::from_secs(5);
 
-/// Root of a tree.
+/// The root hash of a Merkle tree.
 pub type Root = [u8; 32];
 
-/// What a node writes down about its signatures. All of it is durable when the future says so, and
-/// outlives snapshots, backups and restarts. The calls come one after the other.
+/// Durable storage for a node's signing state. Each write is durable when its future resolves, and
+/// survives snapshots, backups and restarts. Calls are sequential.
 pub trait Notebook: Send + Sync + 'static {
-    /// Promises to sign no smaller size than this, and no other root at it. The same size and root
-    /// may be promised again. Signed is only what has been promised.
+    /// Promises never to sign a smaller size, or another root at this size. The same size and root
+    /// may be promised again. A node signs only what it has promised.
     fn promise(&self, size: u64, root: Root) -> BoxFuture<'static, Result<(), PromiseError>>;
 
-    /// Keeps a note that counts, as the newest: sizes ascend.
+    /// Stores a checkpoint that a majority has cosigned as the newest one. Sizes ascend.
     fn keep(&self, size: u64, note: String) -> BoxFuture<'static, Result<(), NotebookError>>;
 
-    /// Keeps what stands against what. A node that finds one at its start is not to cosign:
-    /// [`CosignOptions::diverged`].
+    /// Stores the evidence of a divergence. A node that finds such evidence at startup must not
+    /// cosign; see [`CosignOptions::diverged`].
     fn diverged(&self, divergence: Divergence) -> BoxFuture<'static, Result<(), NotebookError>>;
 }
 
-/// Why a notebook did not write.
+/// Why a write to the [`Notebook`] failed.
 pub type NotebookError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why a promise was not made.
 #[derive(Debug, thiserror::Error)]
 pub enum PromiseError {
-    /// The notebook cannot be read or written. Whether it holds the promise is not known.
+    /// The [`Notebook`] cannot be read or written. The promise may or may not be stored.
     #[error("cannot persist a cosigning promise")]
     Failed(#[source] NotebookError),
     /// Another root at this size has been promised.
     #[error("a different root has already been promised for this size")]
     OtherRoot {
-        /// That one.
         promised: Root,
     },
     /// A larger size has been promised.
     #[error("the larger size {promised} has already been promised")]
     Smaller {
-        /// That one.
         promised: u64,
     },
 }
 
-/// Why cosigning came to its end before the node did.
+/// Why cosigning stopped while the node was still running.
 #[derive(Debug, thiserror::Error)]
 pub enum CosignError {
-    /// A node that cannot write down what it signs must not sign.
+    /// A node that cannot persist its signing state must not sign.
     #[error("cannot persist this node's signing state")]
     Notebook(#[source] NotebookError),
 }
 
-/// Two roots of one size. The node's own is not the cluster's, or not what it had before: it signs
-/// no more, and an operator looks.
+/// Two different roots for one tree size. The node's root differs from the cluster's, or from its
+/// own earlier root. It stops signing until an operator investigates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Divergence {
-    /// The size.
+    /// The tree size.
     pub size: u64,
-    /// What this node's book has there.
+    /// The root of this node's audit log.
     pub own: Root,
-    /// What stands against it.
+    /// The conflicting root.
     pub other: Root,
-    /// Who says so; this node itself where it contradicts its own promise or its own book.
+    /// The node that reported `other`. This node, if it contradicts its own promise or earlier
+    /// root.
     pub node: NodeId,
-    /// The note that says so, signed with the log's key, where there is one.
+    /// The checkpoint that contains `other`, signed with the audit log's key, if there is one.
     pub note: Option<String>,
 }
 
@@ -118,15 +117,15 @@ pub struct Divergence {
 pub struct ClusterView {
     /// Whether this node leads.
     pub leads: bool,
-    /// The voters' cosigning keys. While a membership changes: those of both.
+    /// The voters' cosigning keys. During a membership change, those of the old and new voters.
     pub voters: BTreeMap<NodeId, VerifierKey>,
     /// All members, voters or not.
     pub members: Vec<NodeId>,
 }
 
 impl ClusterView {
-    /// What a node's status says. If one voter's key cannot be read there are no voters, by whom
-    /// nothing is signed: without that one alone, too few would be a majority.
+    /// Builds the view from a node's status. If any voter's key is invalid, the view has no voters
+    /// and nothing is signed: omitting only that voter could make too few signatures a majority.
     #[must_use]
     pub fn of(status: &MemberStatus) -> Self {
         let voters = status.members.iter().filter(|(_, member)| member.voter);
@@ -141,43 +140,41 @@ impl ClusterView {
     }
 }
 
-/// Carries a question to a node, and brings its answer within the time or not at all: for which
-/// reason does not matter here, for what did not come is no signature.
+/// Sends a request to a node and returns its response within the timeout. Every error is treated as
+/// a missing signature.
 pub type AskPeer = Arc<
     dyn Fn(NodeId, Bytes, Duration) -> BoxFuture<'static, Result<Bytes, LinkError>> + Send + Sync,
 >;
 
-/// Told once that this node has diverged, after that is written down.
+/// Called once when this node diverges, after the divergence is persisted.
 pub type DivergedHook = Arc<dyn Fn(&Divergence) + Send + Sync>;
 
-/// What a cosigner needs.
+/// The configuration and dependencies of a cosigner.
 #[derive(Clone)]
 pub struct CosignOptions {
-    /// This node.
     pub node: NodeId,
-    /// The log's key, which all voters hold.
+    /// The audit log's signing key, which all voters hold.
     pub log_key: Arc<LogKey>,
-    /// This node's own.
+    /// This node's cosigning key.
     pub node_key: Arc<NodeKey>,
-    /// Where promises and notes are kept.
+    /// Stores promises and signed checkpoints.
     pub notebook: Arc<dyn Notebook>,
-    /// Stamps cosignatures.
+    /// Provides the timestamps of cosignatures.
     pub clock: WallClock,
-    /// What this node may sign: committed, applied, and covered by its own syncs.
+    /// The newest seal that this node may sign: committed, applied, and synced locally.
     pub sealed: watch::Receiver<Option<Sealed>>,
-    /// How far down its book reaches. While there is a hole its roots come from a state that
-    /// another node made: it vouches for none before a note that counts has the same one, above
-    /// the hole.
+    /// How much of the audit log this node has. While there is a gap, its roots derive from another
+    /// node's state. It then cosigns nothing until a majority-signed checkpoint past the gap
+    /// matches its own root.
     pub reach: watch::Receiver<Reach>,
-    /// The cluster as it is when called. Must not block.
+    /// Returns the current view of the cluster. Must not block.
     pub view: Arc<dyn Fn() -> ClusterView + Send + Sync>,
-    /// The way to the others' [`Cosigner::answer`].
+    /// Sends a request to another node's [`Cosigner::answer`].
     pub ask: AskPeer,
-    /// Size of the newest note kept before this start; 0 for none.
+    /// Size of the newest checkpoint stored before this start, or 0 if there is none.
     pub kept: u64,
-    /// Whether the notebook holds a divergence. Then this node signs nothing.
+    /// Whether a divergence is stored. If so, this node signs nothing.
     pub diverged: bool,
-    /// Told of a divergence.
     pub on_diverged: DivergedHook,
 }
 
@@ -191,14 +188,14 @@ impl std::fmt::Debug for CosignOptions {
     }
 }
 
-/// The side of a cosigner that its peers ask. Clones are the same one.
+/// The handle that answers peers' cosigning requests. Clones refer to the same cosigner.
 #[derive(Clone, Debug)]
 pub struct Cosigner {
     requests: mpsc::Sender<QueuedRequest>,
     kept: watch::Receiver<u64>,
 }
 
-/// A peer's message and the way back.
+/// A peer's request and the channel for its response.
 #[derive(Debug)]
 struct QueuedRequest {
     from: NodeId,
@@ -206,8 +203,8 @@ struct QueuedRequest {
     reply: oneshot::Sender<CosignAnswer>,
 }
 
-/// A cosigner, and the future that does its work: until the feed of sealed sizes ends, or the
-/// notebook fails. Nothing is signed after it is dropped.
+/// Creates a cosigner and the future that runs it. The future ends when the `sealed` channel closes
+/// or the [`Notebook`] fails. Nothing is signed after it is dropped.
 pub fn cosigner(
     options: CosignOptions,
 ) -> (
@@ -225,8 +222,8 @@ pub fn cosigner(
 }
 
 impl Cosigner {
-    /// Answers what the peer `from` asked. Whatever the bytes are, there is an answer, and within
-    /// seconds; dropping the future undoes nothing.
+    /// Answers a request from the peer `from`. Any input gets a response within seconds. Dropping
+    /// the future does not undo the request.
     #[must_use]
     pub fn answer(&self, from: NodeId, message: &Bytes) -> BoxFuture<'static, Bytes> {
         let asked = CosignRequest::decode(message).map(|message| {
@@ -258,7 +255,7 @@ impl Cosigner {
         })
     }
 
-    /// Size of the newest note that is kept here, and when that changes.
+    /// Subscribes to the size of the newest checkpoint stored on this node.
     #[must_use]
     pub fn kept(&self) -> watch::Receiver<u64> {
         self.kept.clone()

@@ -5,24 +5,22 @@ use crate::fatal::FatalFailure;
 /// Why a command has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommitError {
-    /// No leader was found in time. It was not proposed.
+    /// No leader was found in time. The command was not proposed.
     #[error("the cluster has no leader")]
     NoLeader,
-    /// Too many commands wait. It was not proposed.
+    /// Too many commands are waiting. The command was not proposed.
     #[error("too many commands are waiting to be committed")]
     QueueFull,
-    /// The node stops. It was not proposed.
+    /// The node is stopping. The command was not proposed.
     #[error("the node is stopping")]
     Stopping,
-    /// It is longer than an entry may be. It was not proposed.
+    /// The command does not fit in an entry. It was not proposed.
     #[error("the command is {bytes} bytes long; the limit is {limit}")]
     TooLarge {
-        /// How long it is.
         bytes: usize,
-        /// How long it may be.
         limit: usize,
     },
-    /// It was proposed, and nobody knows whether it is committed. Treat it as if it were.
+    /// The command was proposed, but it is unknown whether it committed. Assume that it did.
     #[error("the outcome of the commit is unknown: it may have been applied")]
     Unknown,
 }
@@ -30,7 +28,7 @@ pub enum CommitError {
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The book holds frames that no entry of the log makes.
+    /// The audit log has frames that no Raft entry produces.
     #[error(
         "the audit log has {book} frames, but the Raft log accounts for {log}: the Raft log has \
          lost entries; restore a backup with `tollbook backup restore`"
@@ -38,10 +36,10 @@ pub enum StartError {
     BookAhead {
         /// Frames in the segments.
         book: u64,
-        /// Frames that state and log account for.
+        /// Frames that the state and the Raft log account for.
         log: u64,
     },
-    /// The book lacks frames that the durable state counts.
+    /// The audit log lacks frames that the durable state counts.
     #[error(
         "the audit log has {book} frames, but the state expects {state}: segments are lost or \
          damaged; restore a backup with `tollbook backup restore`"
@@ -52,37 +50,34 @@ pub enum StartError {
         /// Frames that the state counts.
         state: u64,
     },
-    /// The book's frame at the state's end is another one.
+    /// The audit log's frame at the state's head does not match the state.
     #[error(
         "frame {frame_no} of the audit log does not match the state; restore a backup with \
          `tollbook backup restore`"
     )]
     BookDiffers {
-        /// Its number.
         frame_no: u64,
     },
-    /// The consensus library refuses.
+    /// openraft failed to start.
     #[error("cannot start consensus")]
     Consensus {
-        /// Why.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The storage fails, or contradicts itself.
+    /// Storage failed or is inconsistent.
     #[error(transparent)]
     Failure(#[from] FatalFailure),
     /// The state's rows cannot be read.
     #[error("cannot read the stored state")]
     Load {
-        /// Why.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The directory is another node's.
+    /// The data directory belongs to another node.
     #[error("this data directory does not belong to node {node}; correct `node.id`")]
     NotMember {
-        /// Who was to start.
+        /// The configured node ID.
         node: u32,
     },
-    /// The log ends before what this node has signed.
+    /// The audit log is shorter than a checkpoint that this node signed.
     #[error(
         "this node signed {signed} records, but its audit log has {records}: the Raft log has \
          lost entries; restore a backup with `tollbook backup restore`"
@@ -90,22 +85,20 @@ pub enum StartError {
     SignedAhead {
         /// Size of the newest checkpoint that it signed.
         signed: u64,
-        /// Records that its log holds.
+        /// Records in its audit log.
         records: u64,
     },
-    /// The log holds other records than this node has signed.
+    /// The audit log's records differ from those that this node signed.
     #[error(
         "the {size} records that this node signed differ from those in its audit log; keep both \
          as evidence, and restore a backup with `tollbook backup restore`"
     )]
     SignedDiffers {
-        /// Size of both.
+        /// The tree size at which they differ.
         size: u64,
     },
-    /// No thread can be made.
     #[error("cannot start a thread")]
     Thread {
-        /// Why.
         source: std::io::Error,
     },
 }

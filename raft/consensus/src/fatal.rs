@@ -11,29 +11,26 @@ use tollbook_storage::EngineError;
 use crate::codec::StoredBytesError;
 use crate::types::NodeId;
 
-/// Why this node can write no more.
+/// Why this node has stopped writing.
 #[derive(Debug, thiserror::Error)]
 pub enum FatalFailure {
-    /// A bug of ours struck while an entry was applied: the state in memory is not to be trusted.
+    /// A bug occurred while applying an entry, so the in-memory state cannot be trusted.
     #[error("cannot apply Raft entry {index}")]
     Apply {
-        /// Its index.
         index: u64,
     },
-    /// The consensus core ended unasked.
     #[error("the consensus core stopped unexpectedly")]
     Core,
-    /// The storage failed, or contradicts what is written to it.
+    /// Storage failed, or its content conflicts with a write.
     #[error("storage failed")]
     Engine(#[from] EngineError),
-    /// An entry was made by a newer version of the program: others have applied what this one
+    /// An entry comes from a newer version of Tollbook. Other nodes have applied what this node
     /// would skip.
     #[error("Raft entry {index} needs a newer version of Tollbook")]
     Newer {
-        /// Its index.
         index: u64,
     },
-    /// A peer has seen a later start of this directory.
+    /// A peer has seen a later start of this data directory.
     #[error(
         "node {by} has seen a later start of this data directory: the disk was rolled back, or is \
          a copy"
@@ -42,22 +39,19 @@ pub enum FatalFailure {
         /// The peer.
         by: NodeId,
     },
-    /// What the cluster has committed is not what this node has in its book, or has signed.
+    /// This node's audit log or signatures differ from what the cluster has committed.
     #[error("this node's history has diverged from the cluster's: {reason}")]
     Rewound {
-        /// What differs.
         reason: String,
     },
-    /// Stored bytes are not what was written.
+    /// Stored data is damaged or cannot be decoded.
     #[error("cannot read stored data: {reason}")]
     Stored {
-        /// What is wrong with them.
         reason: &'static str,
     },
-    /// A bug of ours ended a thread.
+    /// A thread exited because of a bug.
     #[error("thread `{name}` exited unexpectedly")]
     Thread {
-        /// Its name.
         name: &'static str,
     },
 }
@@ -74,10 +68,10 @@ impl From<StoredBytesError> for FatalFailure {
     }
 }
 
-/// Told of the failure, once. It is meant to end the process.
+/// Called once, with the first failure. It should terminate the process.
 pub(crate) type FailureHook = Arc<dyn Fn(&FatalFailure) + Send + Sync>;
 
-/// Shared by all that write.
+/// Records the first fatal failure. Shared by all components that write.
 #[derive(Clone)]
 pub(crate) struct Fatal {
     state: Arc<Mutex<FatalState>>,
@@ -86,7 +80,7 @@ pub(crate) struct Fatal {
 
 #[derive(Debug)]
 enum FatalState {
-    /// Not serving yet: who starts the node learns of it instead.
+    /// Not serving yet: a failure is returned from startup instead of calling the hook.
     Starting(Option<FatalFailure>),
     Serving,
     Failed,
@@ -108,7 +102,7 @@ impl Fatal {
         }
     }
 
-    /// Notes the failure, and makes of it what openraft stops for.
+    /// Records the failure, and returns an error that makes openraft stop.
     pub(crate) fn fail(&self, failure: impl Into<FatalFailure>) -> io::Error {
         let failure = failure.into();
         tracing::error!(
@@ -130,7 +124,7 @@ impl Fatal {
         io::Error::other("storage failed")
     }
 
-    /// Refuses when something failed before.
+    /// Fails if a failure has been recorded.
     pub(crate) fn check(&self) -> io::Result<()> {
         let state = self.state.lock();
         match &*state {
@@ -141,7 +135,7 @@ impl Fatal {
         }
     }
 
-    /// The node does not start, and writes no more. Gives the failure that caused it, if one did.
+    /// Aborts startup and rejects further writes. Returns the recorded failure, if any.
     pub(crate) fn refuse(&self) -> Option<FatalFailure> {
         let mut state = self.state.lock();
         match std::mem::replace(&mut *state, FatalState::Failed) {
@@ -150,7 +144,7 @@ impl Fatal {
         }
     }
 
-    /// From here on a failure goes to the hook. Refused when one came before.
+    /// Ends startup: later failures go to the hook. Fails if a failure was already recorded.
     pub(crate) fn serve(&self) -> Result<(), FatalFailure> {
         let mut state = self.state.lock();
         if let FatalState::Starting(Some(_)) = &*state

@@ -19,14 +19,13 @@ use crate::limits::FLUSH_REQUESTS_LIMIT;
 use crate::stats::StatCounters;
 use crate::types::TypeConfig;
 
-/// A write that is in the engine and waits for its sync.
+/// A write that has reached the engine and is waiting for a sync.
 pub(crate) enum FlushRequest {
     /// Entries up to `last`.
     Append {
         last: u64,
         done: IOFlushed<TypeConfig>,
     },
-    /// A vote.
     Vote {
         done: oneshot::Sender<io::Result<()>>,
     },
@@ -40,19 +39,19 @@ impl FlushRequest {
         };
         match self {
             Self::Append { last: _, done } => done.io_completed(result),
-            // Who waited may be gone with the node.
+            // The receiver may be gone if the node is stopping.
             Self::Vote { done } => drop(done.send(result)),
         }
     }
 }
 
-/// Takes the writes that are to be synced.
+/// The handle that queues writes for the next sync.
 pub(crate) struct Flusher {
     requests: mpsc::Sender<FlushRequest>,
 }
 
 impl Flusher {
-    /// Returns once the request is queued. Its `done` is told of the sync.
+    /// Returns once the request is queued. Its `done` is notified after the sync.
     pub(crate) async fn flush(&self, request: FlushRequest) -> io::Result<()> {
         self.requests.send(request).await.map_err(|_| stopped())
     }

@@ -18,21 +18,21 @@ use crate::limits::READ_BYTES_LIMIT;
 use crate::state_machine::load;
 use crate::types::{EntryPayload, LeaderId, LogEntry, LogId, NodeId, Peer, RaftMembership, Vote};
 
-/// What the disk of a node without its cluster holds. Looking changes nothing.
+/// The stored data of a node whose cluster is lost. Inspecting it changes nothing.
 #[derive(Debug)]
 pub struct Survivor {
-    /// The members that are given up, with their names.
+    /// The members that recovery will remove, with their names.
     pub others: BTreeMap<NodeId, String>,
-    /// Records of the book, as far as the state was durable; the log may hold more.
+    /// Audit records in the durable state. The Raft log may contain more.
     pub records: u64,
-    /// When the newest of these was made.
+    /// The Raft log time of the durable state.
     pub last: Micros,
     node: NodeId,
     me: Peer,
     log: SurvivorLogEnd,
 }
 
-/// The newest that the log says.
+/// The latest log ID, membership and term on disk.
 #[derive(Debug, Default)]
 struct SurvivorLogEnd {
     last: Option<LogId>,
@@ -41,7 +41,7 @@ struct SurvivorLogEnd {
 }
 
 impl Survivor {
-    /// Looks at a node's disk. Refused where it holds no log, or another node's.
+    /// Inspects a node's storage. Fails if it has no Raft log, or belongs to another node.
     pub fn of<E: Engine>(engine: &E, node: u32) -> Result<Self, StartError> {
         let mark = engine.applied().map_err(FatalFailure::from)?;
         let mark = mark.map(|applied| codec::decode_mark(&applied.mark));
@@ -93,7 +93,7 @@ impl Survivor {
             leader_id,
             committed: false,
         };
-        // A crash here, or before the sync, leaves the log as it was, perhaps in a later term.
+        // A crash before the sync leaves the Raft log unchanged, possibly with a higher term.
         engine
             .put_meta(MetaKey::Vote, &codec::encode_vote(&vote))
             .and_then(|()| engine.append_log(index, &[codec::encode_entry(&entry)]))
@@ -104,7 +104,7 @@ impl Survivor {
 }
 
 impl SurvivorLogEnd {
-    /// Reads the log once, from the applied state on and beyond.
+    /// Starts from the applied state's mark, then scans the whole Raft log once.
     fn read<E: Engine>(engine: &E, mark: Option<AppliedMark>) -> Result<Self, StartError> {
         let mut end = Self::default();
         if let Some(AppliedMark {

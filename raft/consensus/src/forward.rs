@@ -24,12 +24,12 @@ use crate::transport::Urgency;
 use crate::types::{NodeId, Peer, Proposal, TypeConfig};
 use crate::wire::{ForwardResult, PeerAnswer, PeerRequest};
 
-/// For the leader's word on a batch.
+/// Timeout for the leader's response to a forwarded batch.
 const FORWARD_ANSWERED_WITHIN: Duration = Duration::from_secs(5);
-/// After a failure, before the batch is tried again.
+/// Delay before a failed batch is retried.
 const BATCH_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Where batches go.
+/// Routes batches to the current leader.
 pub(crate) struct LeaderRoute<E: Engine> {
     pub(crate) me: NodeId,
     pub(crate) raft: ConsensusCore<E>,
@@ -49,8 +49,8 @@ impl<E: Engine> Clone for LeaderRoute<E> {
 }
 
 impl<E: Engine> LeaderRoute<E> {
-    /// Until the batch is settled here, by apply, or its time is over. Certain is only what was
-    /// never proposed anywhere.
+    /// Retries until the batch is applied locally or times out. After a timeout its outcome is
+    /// unknown, unless it was never proposed anywhere.
     pub(crate) async fn drive(
         self,
         batch: Bytes,
@@ -76,10 +76,10 @@ impl<E: Engine> LeaderRoute<E> {
             let over = std::pin::pin!(over);
             tokio::select! {
                 biased;
-                // An error: the sender is dropped, which is how it tells.
+                // The sender signals completion by being dropped.
                 _ = &mut settled => true,
                 () = async {
-                    // Applied at the leader; it is settled when it is applied here as well.
+                    // Applied at the leader. Keep waiting until it is applied locally too.
                     tries.await;
                     std::future::pending::<()>().await;
                 } => true,
@@ -95,15 +95,15 @@ impl<E: Engine> LeaderRoute<E> {
         }
     }
 
-    /// Proposes the batch at whoever leads, and says whether it is applied there. If not it may be
-    /// tried again at once: the pause is over.
+    /// Proposes the batch at the current leader, and returns whether it was applied there. On
+    /// failure the retry delay has already passed.
     async fn try_once(&self, batch: &Bytes, perhaps: &mut bool) -> bool {
         let Some((leader, peer)) = self.leader() else {
             self.leader_change().await;
             return false;
         };
         let before = *perhaps;
-        // From here on an answer may be lost.
+        // From here on, the batch may be proposed even if no response arrives.
         *perhaps = true;
         let forwarded = if leader == self.me {
             propose(&self.raft, &self.peers, &self.clock, batch.clone()).await
@@ -111,8 +111,8 @@ impl<E: Engine> LeaderRoute<E> {
             tokio::select! {
                 biased;
                 forwarded = self.forward(leader, peer, batch) => forwarded,
-                // A dead leader answers nothing, and its connection counts as alive for longer
-                // than an election takes.
+                // A dead leader never responds, and its connection takes longer to time out than an
+                // election does.
                 () = self.another_leader(leader) => ForwardResult::Unknown,
             }
         };
@@ -158,7 +158,7 @@ impl<E: Engine> LeaderRoute<E> {
         Some((leader, peer.clone()))
     }
 
-    /// Until this node hears of a leader other than `former`.
+    /// Resolves when this node learns of a leader other than `former`.
     async fn another_leader(&self, former: NodeId) {
         let mut metrics = self.raft.server_metrics();
         loop {
@@ -167,14 +167,14 @@ impl<E: Engine> LeaderRoute<E> {
                 return;
             }
             if metrics.changed().await.is_err() {
-                // The core has ended: nobody leads, as far as this node will know.
+                // The core has stopped, so this node will never learn of another leader.
                 return std::future::pending().await;
             }
         }
     }
 
-    /// Until a leader is known and where it is, or for a moment. A node that joins hears of a
-    /// leader before it has the entry that says who the members are.
+    /// Waits briefly until a leader and its address are known. A joining node learns of the leader
+    /// before it has the membership entry.
     async fn leader_change(&self) {
         let is_known = |metrics: &openraft::RaftMetrics<TypeConfig>| {
             let members = metrics.membership_config.membership();
@@ -188,7 +188,7 @@ impl<E: Engine> LeaderRoute<E> {
             .metrics(is_known, "a leader")
             .await;
         if known.is_err() {
-            // Late, or a core that has ended and lets nobody wait.
+            // Timed out, or the core has stopped and the wait failed immediately.
             sleep(BATCH_RETRY_PAUSE).await;
         }
     }
@@ -215,7 +215,7 @@ pub(crate) async fn propose<E: Engine>(
     }
     match done.await {
         Ok(Ok(_)) => ForwardResult::Done,
-        // Only a refusal before the entry was appended is certain.
+        // Only a rejection before the entry was appended is definite.
         Ok(Err(ClientWriteError::ForwardToLeader(forward))) => ForwardResult::NotLeader {
             leader: forward.leader_id,
         },

@@ -11,36 +11,36 @@ use tollbook_storage::{StateView, StoredRow};
 use crate::codec::{self, AppliedMark, CHECK_BYTES, StoredBytesError};
 use crate::fatal::FatalFailure;
 
-/// Bytes of a row beside those of key and value.
+/// Overhead of a row: the length prefixes of its key and value.
 const ROW_BYTES: u64 = 8;
 
-/// The state of one moment, in pieces of one length but for the last.
+/// Serializes a point-in-time view of the state in chunks. Only the last chunk may be shorter.
 pub(crate) struct Pages<'a> {
     view: Box<dyn StateView + 'a>,
     piece_bytes: usize,
-    /// What comes before the rows.
+    /// The header that precedes the rows.
     begin: Vec<u8>,
-    /// Length of all of it.
+    /// Total length of the image.
     bytes: u64,
-    /// The piece that was given last, and where it begins.
+    /// The offset and content of the most recently returned chunk.
     last: (u64, Bytes),
     next: NextPage,
 }
 
-/// Where the pages go on.
+/// The position from which serialization continues.
 #[derive(Default)]
 struct NextPage {
-    /// Key of the last row that was read; none before the first.
+    /// Key of the last row that was read. `None` before the first.
     after: Option<Vec<u8>>,
-    /// Bytes that go to the next piece.
+    /// Bytes buffered for the next chunk.
     ready: BytesMut,
     check: Hasher,
-    /// The check has been written.
+    /// The checksum has been written.
     whole: bool,
 }
 
 impl<'a> Pages<'a> {
-    /// Reads all rows once, since their number stands before them.
+    /// Scans all rows once, because the header contains their count.
     pub(crate) fn new(
         view: Box<dyn StateView + 'a>,
         mark: &AppliedMark,
@@ -76,8 +76,8 @@ impl<'a> Pages<'a> {
         self.bytes
     }
 
-    /// The bytes from `at` to the end of their piece. Who asks for one after the other, or for the
-    /// same again, is answered at once; for what came before, all is read from the beginning.
+    /// The bytes from `at` to the end of their chunk. Sequential and repeated reads are cheap.
+    /// Reading an earlier chunk starts over from the beginning.
     pub(crate) fn read(&mut self, at: u64) -> Result<Bytes, FatalFailure> {
         if at < self.last.0 {
             self.restart();
@@ -128,17 +128,17 @@ impl<'a> Pages<'a> {
     }
 }
 
-/// The rows of an image that came in pieces, whose memory goes as they are read.
+/// Iterates over the rows of a received image, and frees each chunk once it is read.
 #[derive(Debug)]
 pub(crate) struct ImageRows {
     pieces: VecDeque<Bytes>,
-    /// Rows that must still come.
+    /// Rows that remain to be read.
     count: u64,
     last: Option<Vec<u8>>,
 }
 
 impl ImageRows {
-    /// Reads what stands before the rows, after the check over all of it.
+    /// Verifies the checksum of the whole image, then reads the header.
     pub(crate) fn open(pieces: Vec<Bytes>) -> Result<(AppliedMark, Self), StoredBytesError> {
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
         let mut left = bytes
@@ -165,7 +165,7 @@ impl ImageRows {
         Ok((mark, rows))
     }
 
-    /// All rows came, and nothing else.
+    /// Checks that all rows were read, and that only the checksum remains.
     pub(crate) fn close(&self) -> Result<(), StoredBytesError> {
         let left: usize = self.pieces.iter().map(Bytes::len).sum();
         if self.count == 0 && left == CHECK_BYTES {
@@ -194,7 +194,7 @@ impl ImageRows {
         self.some(usize::try_from(length).unwrap_or(usize::MAX))
     }
 
-    /// So many bytes, from one piece or several.
+    /// Reads `length` bytes, which may span chunks.
     fn some(&mut self, length: usize) -> Result<Vec<u8>, StoredBytesError> {
         let mut found = Vec::new();
         while found.len() < length {
@@ -265,7 +265,7 @@ mod tests {
         Ok(all)
     }
 
-    /// The bytes of version 1: nodes of two programs give each other their state.
+    /// The bytes of version 1 must not change: nodes of different versions exchange snapshots.
     #[test]
     fn version_1_is_as_it_always_was() {
         let engine = engine(&[(vec![1], vec![2; 3]), (vec![4, 5], vec![6])]);

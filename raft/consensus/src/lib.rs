@@ -85,41 +85,40 @@ pub use self::transport::{
 pub use self::types::{NodeId, Peer};
 pub use self::wire::{ChangeError, MemberChange};
 
-/// Named limits of this crate.
+/// Limits of the consensus layer.
 pub mod limits {
     use std::time::Duration;
 
-    /// Commands that wait for their batch. More are refused.
+    /// Commands waiting to be batched. Further commands are rejected.
     pub const QUEUED_COMMANDS_LIMIT: usize = 16_384;
-    /// Bytes of the large commands among them, such as those with payloads. More are refused.
+    /// Total bytes of queued large commands, such as those with payloads. More are rejected.
     pub const QUEUED_BYTES_LIMIT: usize = 512 << 20;
     /// A command up to this size does not count as large, so large ones never displace it.
     pub const SMALL_COMMAND_BYTES: usize = 16 << 10;
     /// Commands in one entry.
     pub const BATCH_COMMANDS_LIMIT: usize = tollbook_state::limits::BATCH_COMMANDS;
-    /// Bytes of commands in one entry, but for a larger command, which goes alone.
+    /// Bytes of commands in one entry. A larger command gets an entry of its own.
     pub const BATCH_BYTES_LIMIT: usize = 320 * 1024;
     /// Bytes of one command: a policy and its tables.
     pub const COMMAND_BYTES_LIMIT: usize = 32 << 20;
-    /// Full entries of this node that are on their way while the next gathers; of those that are
-    /// not full, one. Within the 64 that the state tells apart.
+    /// Full batches that a node may have in flight; a partial batch is only proposed alone. Must
+    /// fit in the state's deduplication window of 64.
     pub const BATCHES_IN_FLIGHT_LIMIT: usize = 4;
-    /// How often a busy node lets all ready tasks run before it makes an entry of their commands.
-    /// With 16 callers that saves a fifth of a call's CPU time.
+    /// How many times a busy node yields to ready tasks before it proposes a batch. With 16
+    /// callers, this saves a fifth of a call's CPU time.
     pub const GATHER_TURNS: u32 = 2;
-    /// How far sequence numbers of batches on their way may be apart: the state tells 64 apart.
+    /// The state's deduplication window, which limits the span of in-flight sequence numbers.
     pub const BATCHES_TOLD_APART: u64 = 64;
-    /// How long a batch is tried to be brought to a leader, or its end waited for.
+    /// How long a node tries to commit a batch before it gives up.
     pub const COMMIT_WITHIN: Duration = Duration::from_secs(15);
-    /// The same once the node is stopping.
+    /// How long it keeps trying once the node is stopping.
     pub const COMMIT_WITHIN_STOP: Duration = Duration::from_secs(3);
-    /// How far a leader's clock may be ahead of the median of its voters'.
+    /// How far a leader's clock may be ahead of the median of the voters' clocks.
     pub const CLOCK_AHEAD_LIMIT: Duration = Duration::from_secs(5);
 
-    /// Bytes of one piece of a snapshot.
+    /// Bytes of one snapshot chunk.
     pub const SNAPSHOT_PIECE_BYTES: usize = 1 << 20;
-    /// Bytes of a snapshot that are sent in a second: the thread that sends them has heartbeats and
-    /// calls to serve.
+    /// Rate limit for sending a snapshot. The sending thread also serves heartbeats and calls.
     pub const SNAPSHOT_BYTES_PER_SECOND: u64 = 32 << 20;
     /// Bytes of a whole snapshot.
     pub const SNAPSHOT_BYTES_LIMIT: u64 = 4 << 30;
@@ -127,7 +126,7 @@ pub mod limits {
     /// Writes that wait for one sync.
     pub const FLUSH_REQUESTS_LIMIT: usize = 1024;
 
-    /// Bytes of the log's end that stay in memory, so that apply reads no disk.
+    /// Bytes of the Raft log's tail that are cached, so that apply does not read from disk.
     pub const TAIL_BYTES_LIMIT: usize = 8 << 20;
     /// Bytes of log read at a time.
     pub const READ_BYTES_LIMIT: usize = 1 << 20;
@@ -141,25 +140,27 @@ pub mod limits {
     pub const SYNC_SEGMENTS_BYTES: u64 = 4 << 20;
     /// Entries before the flushed one that the log keeps.
     pub const LOG_KEEP_ENTRIES: u64 = 1024;
-    /// Flushes for which the log keeps what a member lacks: a gigabyte of log, state and frames.
+    /// For how many flushes the Raft log retains entries that a member lacks: a gigabyte of log,
+    /// state and frames.
     pub const LOG_HELD_FLUSHES: usize = 32;
     /// Time between two rotations of the log. An entry leaves the disk within twice this time.
     pub const LOG_ROTATE_EVERY: Duration = Duration::from_mins(30);
 
     /// Members of a cluster.
     pub const MEMBERS_LIMIT: usize = 64;
-    /// Bytes of one text of a member.
+    /// Bytes of each text field of a member, such as its name or address.
     pub const PEER_TEXT_BYTES_LIMIT: usize = 4096;
 
     /// Sealed sizes whose roots a cosigner remembers.
     pub const SEALS_REMEMBERED_LIMIT: usize = 16;
-    /// Peers' questions that wait for the cosigner. More are answered as if it lagged.
+    /// Peer requests queued for the cosigner. Further requests are answered with `Behind`.
     pub const COSIGN_REQUESTS_LIMIT: usize = 64;
-    /// Questions for a cosignature that wait until the book reaches their size; the oldest goes.
+    /// Cosigning requests that wait for the audit log to reach their size. The oldest is dropped.
     pub const COSIGN_WAITING_LIMIT: usize = 16;
-    /// Notes that wait until the book reaches their size; the oldest goes.
+    /// Signed checkpoints that wait for the audit log to reach their size. The oldest is dropped.
     pub const NOTES_WAITING_LIMIT: usize = 4;
-    /// Notes on their way to members. What would be more is not sent: a later note covers it.
+    /// In-flight deliveries of checkpoints. Further ones are skipped: a later checkpoint covers
+    /// them.
     pub const COSIGN_SENDS_LIMIT: usize = 4 * MEMBERS_LIMIT;
     /// Bytes of one cosignature line.
     pub const COSIGNATURE_BYTES_LIMIT: usize = 1024;

@@ -94,7 +94,7 @@ impl<E: Engine> LogPurger<E> {
         AGE_CHECK_EVERY.min(self.replay.rotate_every)
     }
 
-    /// Purges and rotates if that is due. What cannot be done yet is left to the next check.
+    /// Purges and rotates when due. Work that cannot be done yet is left to the next check.
     async fn limit_age(&self, rotation: &mut LogRotation) -> Option<()> {
         if rotation.at.elapsed() < self.replay.rotate_every
             && self.deleted_before().await? <= rotation.purged_records

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Places from which on somebody will ask for entries. Clones are the same.
+/// The Raft log positions from which peers will request entries. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RetainedEntries(Arc<Mutex<RetentionTable>>);
 
 #[derive(Debug, Default)]
 struct RetentionTable {
     tickets: u64,
-    /// Index of the last entry that need not stay, and whether it is held no more.
+    /// By ticket: the index of the last entry that may be purged, and whether the hold is released.
     places: BTreeMap<u64, (u64, bool)>,
 }
 
-/// Keeps the entries behind one. It lets go a flush after its drop: who they were kept for has told
-/// the leader by then how far it is.
+/// Retains the entries after an index. The hold ends one flush after the drop; by then the peer has
+/// reported its position to the leader.
 #[derive(Debug)]
 pub(crate) struct Retention {
     held: RetainedEntries,
@@ -35,7 +35,7 @@ impl RetainedEntries {
         Retention { held, ticket }
     }
 
-    /// Index of the last entry that nobody is held for. Once a flush.
+    /// The last entry that no hold needs. Also removes released holds, so call it once per flush.
     pub(crate) fn lowest(&self) -> Option<u64> {
         let places = &mut self.0.lock().places;
         let lowest = places.values().map(|(index, _)| *index).min();
@@ -45,7 +45,7 @@ impl RetainedEntries {
 }
 
 impl Drop for Retention {
-    /// Were it left out, the log would grow to its bound and no further.
+    /// If this never ran, the Raft log would still grow only up to its retention limit.
     fn drop(&mut self) {
         if let Some((_, released)) = self.held.0.lock().places.get_mut(&self.ticket) {
             *released = true;
@@ -53,19 +53,19 @@ impl Drop for Retention {
     }
 }
 
-/// Decides after each flush how far the log may go.
+/// Decides after each flush how far the Raft log may be purged.
 #[derive(Debug)]
 pub(crate) struct PurgeLine {
-    /// Entries below the flushed one that always stay.
+    /// Entries below the flushed one that are always retained.
     keep: u64,
-    /// For so many flushes entries stay that somebody needs.
+    /// For how many flushes the entries that a peer needs are retained.
     flushes: usize,
-    /// Where the newest flushes were, oldest first.
+    /// The indexes of the most recent flushes, oldest first.
     flushed: VecDeque<u64>,
 }
 
 impl PurgeLine {
-    /// `begin`: where the log begins that is there already.
+    /// `begin` is the first index of the existing Raft log.
     pub(crate) fn new(keep: u64, flushes: usize, begin: u64) -> Self {
         Self {
             keep,
@@ -74,8 +74,8 @@ impl PurgeLine {
         }
     }
 
-    /// All up to `index` is flushed, and nobody needs what is up to `needless`; with none, nobody
-    /// needs anything. The last entry that may go.
+    /// Returns the last entry that may be purged after a flush up to `index`. No peer needs the
+    /// entries up to `needless`; `None` means that no peer needs any.
     pub(crate) fn after(&mut self, index: u64, needless: Option<u64>) -> Option<u64> {
         self.flushed.push_back(index);
         while self.flushed.len() > self.flushes.saturating_add(1) {
@@ -98,7 +98,7 @@ mod tests {
         assert_eq!(line.after(100, None), Some(90));
         assert_eq!(line.after(200, Some(150)), Some(150));
         assert_eq!(line.after(300, Some(150)), Some(150));
-        // Two flushes ago it was at 200.
+        // The flush before the last two was at 200.
         assert_eq!(line.after(400, Some(150)), Some(200));
         assert_eq!(line.after(500, Some(495)), Some(490));
         let mut line = PurgeLine::new(10, 0, 0);

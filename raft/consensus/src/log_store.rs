@@ -28,14 +28,14 @@ use crate::flusher::{self, FlushRequest, Flusher};
 use crate::limits::{READ_BYTES_LIMIT, TAIL_BYTES_LIMIT};
 use crate::types::{LogEntry, LogId, TypeConfig, Vote};
 
-/// Between two marks of what is committed.
+/// Minimum interval between writes of the committed log ID.
 const MARK_COMMITTED_EVERY: Duration = Duration::from_secs(1);
 
 /// Writes the log.
 pub(crate) struct LogStore<E> {
     log: LogReader<E>,
     flusher: Flusher,
-    /// What is committed, and when that was last written down.
+    /// The committed log ID, and when it was last written.
     committed: Option<(Option<LogId>, Instant)>,
 }
 
@@ -74,7 +74,7 @@ impl<E: Engine> LogStore<E> {
         }
     }
 
-    /// A write that must not fail: what the engine says of it ends the node.
+    /// Performs a write. Any error is fatal to the node.
     fn write(&self, write: impl FnOnce(&E) -> Result<(), EngineError>) -> io::Result<()> {
         let LogShared {
             engine,
@@ -99,7 +99,7 @@ impl<E: Engine> LogReader<E> {
         self.shared.tail.lock()
     }
 
-    /// What cannot be read back ends the node as well: it would apply something else.
+    /// A read failure is fatal too: the node could otherwise apply different entries.
     fn failed(&self, failure: impl Into<FatalFailure>) -> io::Error {
         self.shared.fatal.fail(failure)
     }
@@ -156,7 +156,7 @@ impl<E: Engine> LogReader<E> {
 }
 
 impl LogTail {
-    /// Entries of the range, if its first is here.
+    /// The entries of `range`, if its first entry is cached.
     fn get(&self, range: &Range<u64>, bytes_limit: usize) -> Option<Vec<LogEntry>> {
         let first = self.entries.front()?.log_id.index;
         let skip = usize::try_from(range.start.checked_sub(first)?).ok()?;
@@ -232,7 +232,7 @@ impl<E: Engine> RaftLogReader<TypeConfig> for LogReader<E> {
         self.entries(start..end, READ_BYTES_LIMIT)
     }
 
-    /// Reads a bounded piece at a time: after a crash the range is the whole replay.
+    /// Reads in bounded chunks, because after a crash the range covers the whole replay.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -253,7 +253,7 @@ impl<E: Engine> RaftLogReader<TypeConfig> for LogReader<E> {
     }
 }
 
-/// The entries of `range`, and an end where the log has no more.
+/// Streams the entries of `range`, and stops early at the end of the log.
 fn pieces<E: Engine>(
     log: LogReader<E>,
     range: Range<u64>,
@@ -292,14 +292,14 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let row = codec::encode_vote(vote);
         self.write(|engine| engine.put_meta(MetaKey::Vote, &row))?;
-        // A crash here may forget the vote; nobody was told of it.
+        // A crash here may lose the vote, but no peer has been told of it.
         let (done, synced) = oneshot::channel();
         self.flusher.flush(FlushRequest::Vote { done }).await?;
         synced.await.map_err(|_| flusher::stopped())?
     }
 
-    /// A hint: it lets a restart apply what it knows to be committed before it hears of anybody.
-    /// One that is a second old does as well.
+    /// Only a hint: it lets a restarted node apply committed entries before it hears from a peer. A
+    /// value that is a second old is good enough.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let now = Instant::now();
         if let Some((known, marked)) = &mut self.committed
@@ -340,7 +340,7 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
                 tail.push(entry, row.len());
             }
         }
-        // A crash here may lose the entries; the callback that counts them has not been called.
+        // A crash here may lose the entries, but they have not been acknowledged yet.
         self.flusher
             .flush(FlushRequest::Append {
                 last,
@@ -355,8 +355,8 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
         self.write(|engine| engine.truncate_log(from))
     }
 
-    /// Only what state and book need no more: the keeper triggers purges up to there, and an
-    /// installed snapshot is durable before the log behind it goes.
+    /// The state and the audit log no longer need these entries: `LogPurger` requests purges only
+    /// that far, and an installed snapshot is durable before the entries that it covers are purged.
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let row = codec::encode_log_id(Some(&log_id));
         self.log.tail().purge(log_id.index);

@@ -21,25 +21,25 @@ use crate::transport::{Channel, LinkError, Urgency};
 use crate::types::{MetricsReceiver, NodeId, Peer};
 use crate::wire::{ChangeError, MemberChange, PeerAnswer, PeerRequest};
 
-/// How long a change of the members may look for the leader.
+/// How long a membership change is retried while the leader is unknown or busy.
 const CHANGE_WITHIN: Duration = Duration::from_secs(15);
-/// For the leader's answer to it: both its entries are committed by then.
+/// Timeout for the leader's response to a change. Long enough to commit both of its entries.
 const CHANGE_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
-/// For the leader's word on how far a read must have come.
+/// Timeout for the leader's response to a read index request.
 const READ_INDEX_ANSWERED_WITHIN: Duration = Duration::from_secs(3);
-/// After a failure, before the leader is asked again.
+/// Delay before a failed request to the leader is retried.
 const LEADER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// A node's place in the cluster, as it sees it.
+/// A node's view of the cluster and of its own role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
     /// This node.
     pub node: NodeId,
-    /// The newest term.
+    /// The current term.
     pub term: u64,
-    /// Who leads, if it is known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// Whether this node does.
+    /// Whether this node is the leader.
     pub leads: bool,
     /// Index of the last entry of the log.
     pub last_log: Option<u64>,
@@ -47,27 +47,25 @@ pub struct MemberStatus {
     pub committed: Option<u64>,
     /// Index of the newest applied entry.
     pub applied: Option<u64>,
-    /// How long ago a quorum was heard: by the leader from its voters, by another node from the
-    /// leader. None: not since the start.
+    /// Time since the last contact with a quorum (on the leader) or with the leader (on other
+    /// nodes). `None` if there has been none since startup.
     pub quorum: Option<Duration>,
-    /// All members.
     pub members: BTreeMap<NodeId, Member>,
 }
 
-/// One member.
+/// A cluster member, as seen by this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// What is known of it.
+    /// Its name, addresses and keys.
     pub peer: Peer,
-    /// Whether it has a vote.
     pub voter: bool,
-    /// Index of the last entry that it has, as the leader knows; none elsewhere.
+    /// Index of the last entry replicated to this member. `None` except on the leader.
     pub matched: Option<u64>,
-    /// When this node last heard it; none of itself, and of one that it never heard.
+    /// The last contact with this member. `None` for this node, or if there has been none.
     pub heard: Option<LastContact>,
 }
 
-/// What is asked of the consensus core itself.
+/// Operations on the consensus core, without its engine type parameter.
 pub(crate) trait Control: Send + Sync {
     fn change(
         &self,
@@ -93,14 +91,14 @@ impl<E: Engine> Control for ConsensusCore<E> {
     }
 }
 
-/// Where one must have applied to have seen all that was done before now; none while this node
-/// cannot say so for the cluster.
+/// The index that must be applied for a linearizable read. `None` if this node cannot confirm that
+/// it is the leader.
 pub(crate) async fn read_index<E: Engine>(raft: &ConsensusCore<E>) -> Option<u64> {
     let read = raft.get_read_log_id(ReadPolicy::ReadIndex).await;
     read.ok().map(|(read, _)| read.log_id().index)
 }
 
-/// The members as this node sees them, and the way to the leader.
+/// This node's view of the membership, and requests to the leader and other members.
 #[derive(Clone)]
 pub struct Members {
     pub(crate) metrics: MetricsReceiver,
@@ -123,7 +121,7 @@ impl Members {
         }
     }
 
-    /// This node's place among them.
+    /// The current membership, leader and Raft log positions.
     #[must_use]
     pub fn status(&self) -> MemberStatus {
         let heard = self.peers.heard();
@@ -199,8 +197,8 @@ impl Members {
         others.collect()
     }
 
-    /// Opens a stream to a member's program (its [`crate::ClusterOptions::on_connect`]). An error:
-    /// it was not taken, and nothing was sent on it.
+    /// Opens a stream to a member's [`crate::ClusterOptions::on_connect`] handler. After an error,
+    /// no application data has been sent.
     pub async fn connect(&self, node: NodeId, within: Duration) -> Result<Channel, LinkError> {
         let peer = self.member(node)?;
         let opened = async {
@@ -224,8 +222,8 @@ impl Members {
         opened.unwrap_or(Err(LinkError::Late { node }))
     }
 
-    /// Asks a member's program (its [`crate::ClusterOptions::on_ask`]). An error: it may have been
-    /// asked.
+    /// Sends a request to a member's [`crate::ClusterOptions::on_ask`] handler. After an error, the
+    /// request may still have been handled.
     pub async fn ask(
         &self,
         node: NodeId,
@@ -243,8 +241,8 @@ impl Members {
         Ok(answer)
     }
 
-    /// Changes the members, at whoever leads. Returns when the change is committed; a hand-over of
-    /// leadership, when it has begun. A change that is repeated does nothing more.
+    /// Changes the membership through the current leader. Returns when the change is committed or,
+    /// for a leadership transfer, has begun. Changes are idempotent.
     pub async fn change(&self, change: MemberChange) -> Result<(), ChangeError> {
         let end = Instant::now() + CHANGE_WITHIN;
         loop {
@@ -283,12 +281,12 @@ impl Members {
             .await;
         match answer {
             Ok(PeerAnswer::Changed(result)) => result,
-            // Changes name what shall be, so one that was done is done again harmlessly.
+            // Changes are idempotent, so a retry is safe even if this one took effect.
             Ok(_) | Err(_) => Err(ChangeError::NoLeader),
         }
     }
 
-    /// The index that the leader names for a read that begins now.
+    /// Gets the leader's read index for a read that begins now.
     pub(crate) async fn read_index(&self) -> Result<u64, CommitError> {
         let Some((leader, peer)) = self.leader() else {
             return Err(CommitError::NoLeader);

@@ -23,33 +23,33 @@ use crate::transport::{Channel, LinkError, Urgency};
 use crate::types::{NodeId, Peer, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{self, PeerAnswer, PeerRequest};
 
-/// For the answer to an append that was sent: a follower answers when its disk has it, so a slow
-/// sync must not look like a dead peer.
+/// Timeout for the response to an append. A follower responds after its sync, and a slow sync must
+/// not look like a dead peer.
 const APPEND_ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 /// The slowest link that appends allow for. Without the extra time, an entry with a large payload
 /// would be sent again for ever, and no later entry would reach that peer.
 const APPEND_BYTES_PER_SECOND_MIN: u64 = 2 << 20;
-/// For the answer to one piece of a snapshot, and to the last one, which installs it.
+/// Timeouts for the response to a snapshot chunk, and to the last chunk, which installs it.
 const PIECE_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 const SNAPSHOT_INSTALLED_WITHIN: Duration = Duration::from_secs(60);
-/// A transfer that has not moved for so long is given up, and begins with another copy.
+/// A transfer without progress for this long is abandoned, and restarts with a new snapshot.
 const TRANSFER_STALLED_AFTER: Duration = Duration::from_secs(50);
-/// After a failure, before a peer is tried again.
+/// Delay before a peer is retried after a failure.
 const PEER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Makes the ways to peers.
+/// Creates a [`PeerNetwork`] for each peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     pub(crate) peers: Peers,
 }
 
-/// The way to one peer.
+/// openraft's client for one peer.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerNetwork {
     peers: Peers,
     node: NodeId,
     peer: Peer,
-    /// One message at a time, ahead of all others.
+    /// A heartbeat client sends one message at a time, with the highest priority.
     heartbeat: bool,
 }
 
@@ -112,8 +112,8 @@ impl PeerNetwork {
         }
     }
 
-    /// Sends a snapshot, over more than one connection if it must be: the state has been read as it
-    /// was at the beginning, and another copy would take as long again.
+    /// Sends a snapshot, and resumes on a new connection after an interruption. It keeps the same
+    /// copy of the state, because a new copy would take as long again.
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, LinkError> {
         let Image::Copy(copy) = snapshot.snapshot else {
             return Err(broken(self.node, "the snapshot has no content"));
@@ -143,8 +143,8 @@ impl PeerNetwork {
                 %error,
                 "a snapshot transfer was interrupted; it will resume on a new connection"
             );
-            // A peer of an older program does not know of going on: every second time all of it
-            // is begun.
+            // An older peer cannot resume, so every second attempt without progress starts from the
+            // beginning.
             again = !again || transfer.moves;
             sleep(PEER_RETRY_PAUSE).await;
         }
@@ -194,7 +194,7 @@ impl PeerNetwork {
                 Ok(PeerAnswer::Snapshot(vote)) => return Ok(vote),
                 Ok(_) => return Err(unexpected(self.node)),
                 Err(error) => {
-                    // It has looked at all of it, and would say the same again.
+                    // If the peer rejected the complete snapshot, a retry would fail too.
                     transfer.goes_on = at < total;
                     return Err(error);
                 }
@@ -207,18 +207,18 @@ impl PeerNetwork {
     }
 }
 
-/// A snapshot on its way.
+/// An in-flight snapshot transfer.
 struct SnapshotTransfer {
     vote: Vote,
     meta: SnapshotMeta,
     copy: StateCopy,
-    /// A piece has arrived over the newest connection.
+    /// The peer has acknowledged a chunk on the current connection.
     moves: bool,
-    /// Worth another connection.
+    /// Whether to retry on a new connection.
     goes_on: bool,
 }
 
-/// Until the next piece may follow this one.
+/// The minimum time between this chunk and the next, given the rate limit.
 fn time_of(request: &PeerRequest) -> Duration {
     let bytes = if let PeerRequest::SnapshotPiece(piece) = request {
         piece.len() as u64
@@ -278,8 +278,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 return Ok(beat.filter_map(std::future::ready).boxed());
             }
             let network: &'s Self = self;
-            // A stream is opened for the first message: what comes before it waits as long as it
-            // must after a failure, and a failure to open one that came earlier would not.
+            // Open the stream only for the first message. openraft's backoff delays that message,
+            // so a failure to open the stream any earlier would bypass the backoff.
             let opened = stream::once(async move {
                 let Some(first) = input.next().await else {
                     return stream::empty().boxed();
@@ -362,13 +362,13 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 }
 
-/// Sends what `input` gives as it comes, and gives the answers, which come in the same order.
+/// Sends appends from `input` without waiting, and yields their responses in the same order.
 fn pipelined<'s, S>(network: &'s PeerNetwork, opened: Channel, input: S) -> BoxStream<'s, Appended>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
 {
     let Channel { send, receive } = opened;
-    // The timeout of each append that is sent and not answered. Only those are waited for.
+    // The timeout of each outstanding append. Responses are awaited only for these.
     let (sent, unanswered) = tokio::sync::mpsc::channel(crate::transport::CHANNEL_MESSAGES);
     let peers = network.peers.clone();
     let pump = stream::once(async move {
@@ -402,7 +402,7 @@ where
         .boxed()
 }
 
-/// For an append of this size to arrive and be answered.
+/// Timeout for sending an append of this size and receiving its response.
 fn append_timeout(bytes: usize) -> Duration {
     APPEND_ANSWERED_WITHIN + Duration::from_secs(bytes as u64 / APPEND_BYTES_PER_SECOND_MIN)
 }
@@ -418,12 +418,12 @@ fn broken(node: NodeId, reason: &str) -> LinkError {
     }
 }
 
-/// Of a peer that breaks the protocol.
+/// The error for a peer that violates the protocol.
 pub(crate) fn unexpected(node: NodeId) -> LinkError {
     broken(node, "its response does not match the request")
 }
 
-/// As openraft tells failures apart: one that cannot be reached is left alone for a while.
+/// Converts to openraft's error type. openraft backs off from an unreachable peer.
 fn failed(error: &LinkError) -> NetworkFailure {
     match error {
         LinkError::Unreachable { .. } => RPCError::Unreachable(Unreachable::new(error)),

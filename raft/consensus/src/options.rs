@@ -20,34 +20,32 @@ use crate::types::{NodeId, Peer};
 /// The node's wall clock.
 pub type WallClock = Arc<dyn Fn() -> Micros + Send + Sync>;
 
-/// Told of the frames of each entry as it is applied, live and at replay: the entry's index, then
-/// its frames. Called on the consensus thread; it must not block.
+/// Called with the index and frames of each applied entry, also during replay. It runs on the
+/// consensus thread and must not block.
 pub type FrameHook = Arc<dyn Fn(u64, &[Frame]) + Send + Sync>;
 
-/// Answers a peer's message that consensus does not look into.
+/// Handles an application-level request from a peer. The bytes are opaque to this crate.
 pub type AskHook = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
 
-/// Takes a stream that a peer has opened to the program. It ends when the future does.
+/// Handles an application-level stream from a peer. The stream closes when the future ends.
 pub type ConnectHook = Arc<dyn Fn(NodeId, Channel) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The newest checkpoint that this node has signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MaxSigned {
-    /// Its size.
     pub size: u64,
-    /// Its root.
     pub root: [u8; 32],
 }
 
-/// Raft's times. A follower stands for election when it has heard nothing for the lease (the
-/// longest election time) and a random election time more.
+/// Raft timeouts. A follower starts an election when it has heard nothing for the lease (the
+/// longest election timeout) plus a random election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two heartbeats.
+    /// Interval between heartbeats.
     pub heartbeat: Duration,
-    /// Shortest election time.
+    /// Shortest election timeout.
     pub election_min: Duration,
-    /// Longest election time, and the leader's lease.
+    /// Longest election timeout, and the leader's lease.
     pub election_max: Duration,
 }
 
@@ -61,7 +59,7 @@ impl Default for Timing {
     }
 }
 
-/// How much a restart may have to do again.
+/// When the state is flushed and the Raft log purged. This limits the replay after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replay {
     /// Bytes of log, state and frames after which the state is flushed.
@@ -70,8 +68,8 @@ pub struct Replay {
     pub entries: u64,
     /// Entries below the flushed one that the log keeps, for peers that lag.
     pub keep: u64,
-    /// For so many flushes it also keeps what a member lacks that is away or lags, so that it can
-    /// go on by the log and needs no snapshot.
+    /// For how many flushes the Raft log also retains entries that an offline or lagging member
+    /// lacks, so that the member can catch up without a snapshot.
     pub held: usize,
     /// Time between two rotations of the log. Each purges the entries from before the previous
     /// one, regardless of `keep` and `held`.
@@ -90,39 +88,35 @@ impl Default for Replay {
     }
 }
 
-/// What a node is started with.
+/// The options for starting a node.
 #[derive(Clone)]
 pub struct ClusterOptions {
-    /// This node.
     pub node: u32,
-    /// Random per start of the program.
+    /// A random number for each start of the process.
     pub boot: u64,
-    /// Counts the starts of the node's directory: peers that have seen a higher one of this node
-    /// do not listen, for its disk was rolled back or copied.
+    /// The start count of the data directory. Peers that have seen a higher count reject this node,
+    /// because its disk was rolled back or copied.
     pub start: u64,
-    /// Name of the cluster, which no other has: its origin. Peers of another are refused.
+    /// The cluster's unique name, which is its log ID. Peers of other clusters are rejected.
     pub cluster: String,
-    /// What the others know of this node. Becomes the first membership when the directory is new.
+    /// This node's name, addresses and keys. They form the first membership of a new cluster.
     pub peer: Peer,
-    /// Whether an empty directory begins a cluster of one. Off for a node that joins another.
+    /// Whether an empty data directory bootstraps a single-node cluster. False when joining.
     pub begins: bool,
-    /// The way to peers.
     pub transport: Arc<dyn PeerTransport>,
-    /// Answers what peers ask of the program.
+    /// Handles application-level requests from peers.
     pub on_ask: AskHook,
-    /// Takes streams that peers open to the program.
+    /// Handles application-level streams from peers.
     pub on_connect: ConnectHook,
-    /// Stamps entries while this node leads.
+    /// Provides the timestamps of entries while this node is the leader.
     pub clock: WallClock,
-    /// Raft's times.
     pub timing: Timing,
-    /// How much a restart may have to do again.
     pub replay: Replay,
-    /// What this node has signed so far: a log that ends before it does not serve.
+    /// The newest checkpoint that this node signed. The node refuses to serve with a shorter log.
     pub max_signed: Option<MaxSigned>,
-    /// Told of frames at apply.
+    /// Called with the frames of each applied entry.
     pub on_frames: Option<FrameHook>,
-    /// Told once that the node can write no more. It should end the process.
+    /// Called once after a fatal failure. It should terminate the process.
     pub on_failure: FailureHook,
 }
 
@@ -142,8 +136,8 @@ impl std::fmt::Debug for ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// Options of a node that begins a cluster, with usual times, no hooks, and an end of the
-    /// process on failure.
+    /// Options for a node that bootstraps a cluster, with default timeouts and no hooks. A fatal
+    /// failure aborts the process.
     #[must_use]
     pub fn new(node: u32, boot: u64, clock: WallClock) -> Self {
         Self {
@@ -155,14 +149,14 @@ impl ClusterOptions {
             begins: true,
             transport: Arc::new(NoPeers),
             on_ask: Arc::new(|_, _| Box::pin(std::future::ready(Bytes::new()))),
-            // Dropped, it ends at once.
+            // Dropping the channel closes the stream.
             on_connect: Arc::new(|_, _| Box::pin(std::future::ready(()))),
             clock,
             timing: Timing::default(),
             replay: Replay::default(),
             max_signed: None,
             on_frames: None,
-            // At once, and without a backtrace: the log line that says why is written by then.
+            // Abort immediately, without a backtrace: the cause has already been logged.
             on_failure: Arc::new(|_| std::process::abort()),
         }
     }
@@ -179,15 +173,16 @@ impl ClusterOptions {
             heartbeat_interval: millis(heartbeat),
             election_timeout_min: millis(election_min),
             election_timeout_max: millis(election_max),
-            // A leader whose heartbeats reach a quorum that cannot answer lets go (#2080).
+            // A leader that gets no responses from a quorum pauses its heartbeats, so that the
+            // followers can elect another.
             quorum_loss_probe_interval: Some(millis(election_max).saturating_mul(2).max(1200)),
             enable_pre_vote: Some(true),
-            // The default restores a leader without election and counts on applies being durable.
+            // The default restores a leader without an election, and assumes durable applies.
             enable_leader_restore: Some(false),
             allow_log_reversion: Some(false),
             install_snapshot_timeout: 60_000,
             replication_lag_threshold: 500_000,
-            // Purging is the keeper's: only it knows what state and book still need.
+            // `LogPurger` decides when to purge, from what the state and the audit log still need.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             ..Config::default()

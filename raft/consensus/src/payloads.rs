@@ -57,7 +57,7 @@ struct PayloadsShared {
     status: Mutex<(PayloadStatus, u64)>,
     rechecks: Mutex<Vec<u64>>,
     wake: Notify,
-    /// Held while the expiry note is raised.
+    /// Held while the expiry mark is advanced.
     expiring: Mutex<()>,
 }
 
@@ -88,7 +88,7 @@ impl Payloads {
         Self { shared }
     }
 
-    /// What the last check found.
+    /// The result of the last check.
     #[must_use]
     pub fn status(&self) -> PayloadStatus {
         let (mut status, snapshots) = *self.shared.status.lock();

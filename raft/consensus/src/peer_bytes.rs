@@ -11,29 +11,28 @@ use crate::image::{ImageRows, Pages};
 use crate::snapshot::StagedSnapshot;
 use crate::wire::{PeerAnswer, PeerRequest};
 
-/// What bytes from a peer may be read as.
+/// The formats in which bytes from a peer are decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerBytes {
-    /// An answer between nodes.
+    /// A peer response.
     Answer,
-    /// A cosigner's answer.
+    /// A cosigning response.
     CosignAnswer,
-    /// A cosigner's question.
+    /// A cosigning request.
     CosignRequest,
-    /// An entry of the log, as appends carry them.
+    /// A Raft entry, as encoded in appends.
     Entry,
-    /// A request between nodes.
+    /// A peer request.
     Request,
-    /// An answer about segments of the book.
+    /// A backfill response.
     SegmentsAnswer,
-    /// A question about them.
+    /// A backfill request.
     SegmentsRequest,
-    /// A whole state.
+    /// A state snapshot.
     Snapshot,
 }
 
 impl PeerBytes {
-    /// All of them.
     pub const ALL: [Self; 8] = [
         Self::Answer,
         Self::CosignAnswer,
@@ -45,8 +44,8 @@ impl PeerBytes {
         Self::Snapshot,
     ];
 
-    /// Reads the bytes and writes what was read; nothing where they are refused. A form that ends
-    /// with a check is given and returned without it.
+    /// Decodes the bytes and encodes the result again. `None` if they are rejected. For formats
+    /// with a trailing checksum, both input and output omit it.
     #[must_use]
     pub fn again(self, bytes: &[u8]) -> Option<Bytes> {
         let checked = || codec::end(bytes.to_vec());
@@ -73,7 +72,7 @@ impl PeerBytes {
             Self::SegmentsRequest => Some(SegmentsRequest::decode(bytes)?.encode()),
             Self::Snapshot => {
                 let engine = Memory::open(&Disk::new()).ok()?;
-                // What is done with its rows must not panic either.
+                // Loading the snapshot's rows must not panic either.
                 drop(StagedSnapshot::new(&engine, vec![checked()]));
                 let (mark, mut rows) = ImageRows::open(vec![checked()]).ok()?;
                 let read: Vec<StoredRow> = rows.by_ref().collect::<Result<_, _>>().ok()?;
@@ -86,7 +85,7 @@ impl PeerBytes {
     }
 }
 
-/// The place that an entry says it has.
+/// The log index stored in an encoded entry.
 fn index(row: &[u8]) -> Result<u64, StoredBytesError> {
     Ok(StoredBytes::open(row)?.log_id()?.index)
 }

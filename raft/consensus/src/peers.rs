@@ -17,7 +17,7 @@ use crate::transport::{Addressee, Channel, LinkError, PeerTransport, Urgency};
 use crate::types::{NodeId, Peer};
 use crate::wire::{PeerAnswer, PeerHeader, PeerRefusal, PeerRequest};
 
-/// Who this node is, to its peers.
+/// This node's identity in message headers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ThisNode {
     pub(crate) cluster: [u8; 16],
@@ -26,33 +26,34 @@ pub(crate) struct ThisNode {
     pub(crate) boot: u64,
 }
 
-/// What is known of one peer.
+/// The last known status of one peer.
 #[derive(Clone, Copy, Debug)]
 struct PeerState {
     start: u64,
     boot: u64,
     heard: Instant,
-    /// Its wall clock ahead of ours, in microseconds, when it was heard.
+    /// How far the peer's wall clock was ahead of this node's at the last contact, in microseconds.
     ahead_us: i64,
 }
 
-/// How a peer was last heard.
+/// The most recent contact with a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastContact {
-    /// How long ago.
+    /// Time since the contact.
     pub ago: Duration,
-    /// Its wall clock ahead of ours, in microseconds; a message's way is in it.
+    /// How far the peer's wall clock is ahead of this node's, in microseconds. The message's
+    /// transit time is not corrected for.
     pub ahead_us: i64,
 }
 
-/// The way to peers, and what was heard of them. Clones are the same.
+/// Peer transport and last known peer status. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Peers {
     me: ThisNode,
     clock: WallClock,
     transport: Arc<dyn PeerTransport>,
-    /// Says who was removed, and how often each has started; and ends a node that is told that its
-    /// disk was rolled back.
+    /// The state lists removed members and start counts. `Fatal` stops this node if a peer reports
+    /// that its disk was rolled back.
     state: Arc<OnceLock<(SharedState, Fatal)>>,
     known: Arc<Mutex<BTreeMap<NodeId, PeerState>>>,
 }
@@ -68,13 +69,13 @@ impl Peers {
         }
     }
 
-    /// From here on the state is asked as well.
+    /// From now on, headers are also checked against the replicated state.
     pub(crate) fn know(&self, state: &SharedState, fatal: &Fatal) {
         self.state
             .get_or_init(|| (Arc::clone(state), fatal.clone()));
     }
 
-    /// An id that was a member's is given to nobody again.
+    /// Whether `node` is a removed member. Its ID is never reused.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
         let (Some((state, _)), Ok(node)) = (self.state.get(), u32::try_from(node)) else {
             return false;
@@ -103,8 +104,8 @@ impl Peers {
         }
     }
 
-    /// Whether a message with this header, from the peer that the transport has proved, may be
-    /// looked at.
+    /// Checks a message header from `from`, the peer that the transport authenticated, and records
+    /// the contact.
     pub(crate) fn check(&self, from: NodeId, header: &PeerHeader) -> Result<(), PeerRefusal> {
         if header.cluster != self.me.cluster {
             return Err(PeerRefusal::OtherCluster);
@@ -131,7 +132,7 @@ impl Peers {
         Ok(())
     }
 
-    /// What the cluster has agreed on counts beside what this node has heard by itself.
+    /// Checks the header against the removals and start counts in the replicated state.
     fn check_state(&self, header: &PeerHeader) -> Result<(), PeerRefusal> {
         let (Some((state, _)), Ok(node)) = (self.state.get(), u32::try_from(header.from)) else {
             return Ok(());
@@ -160,7 +161,7 @@ impl Peers {
             .collect()
     }
 
-    /// Asks a peer; its answer is one that its header allows to look at.
+    /// Sends a request to a peer, and checks the header of its response.
     pub(crate) fn call(
         &self,
         node: NodeId,
@@ -188,7 +189,7 @@ impl Peers {
             .open(Addressee { node, peer }, urgency, within)
     }
 
-    /// Reads an answer of `node`.
+    /// Decodes and checks a response from `node`.
     pub(crate) fn read(&self, node: NodeId, answer: &Bytes) -> Result<PeerAnswer, LinkError> {
         let broken = |reason: String| LinkError::Broken { node, reason };
         let (header, answer) = PeerAnswer::decode(answer)
@@ -199,7 +200,7 @@ impl Peers {
             if refused == PeerRefusal::RolledBack
                 && let Some((_, fatal)) = self.state.get()
             {
-                // What it would vote for, it may have forgotten. It must not try again.
+                // This node may have forgotten entries and votes, so it must not retry.
                 drop(fatal.fail(FatalFailure::RolledBack { by: node }));
             }
             return Err(broken(format!("it rejected the request: {refused}")));
@@ -208,7 +209,7 @@ impl Peers {
     }
 }
 
-/// Two programs that count the same start of one directory.
+/// Whether two processes claim the same start count, which means a copied data directory.
 const fn is_copy(header: &PeerHeader, start: u64, boot: u64) -> bool {
     header.start == start && header.boot != boot
 }

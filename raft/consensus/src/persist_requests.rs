@@ -2,14 +2,14 @@
 
 use tollbook_state::Sealed;
 
-/// A seal and the entry that made it.
+/// A seal, and the index of the entry that produced it.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingSeal {
     pub(crate) index: u64,
     pub(crate) sealed: Sealed,
 }
 
-/// Counts, so that nothing is lost and nothing queues.
+/// Requests are counters, so that none is lost and no queue is needed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WantedCheckpoints {
     pub(crate) flushes: u64,

@@ -13,20 +13,20 @@ use crate::fatal::Fatal;
 use crate::persist_requests::{PendingSeal, WantedCheckpoints};
 use crate::stats::{StatCounters, add};
 
-/// Where the keeper reports to.
+/// The persister task and its channels.
 pub(crate) struct Keeper<E> {
     pub(crate) engine: Arc<E>,
     pub(crate) wanted: watch::Receiver<WantedCheckpoints>,
     /// Seals that may be signed.
     pub(crate) sealed: watch::Sender<Option<Sealed>>,
-    /// Index up to which state and book are durable.
+    /// Index up to which the state and the audit log are durable.
     pub(crate) flushed: watch::Sender<u64>,
     pub(crate) counters: Arc<StatCounters>,
     pub(crate) fatal: Fatal,
 }
 
 impl<E: Engine> Keeper<E> {
-    /// Runs until the state machine is gone, then makes all durable a last time.
+    /// Runs until the state machine is dropped, then flushes one last time.
     pub(crate) async fn run(mut self) {
         let mut done = WantedCheckpoints::default();
         while self.wanted.changed().await.is_ok() {
@@ -37,7 +37,7 @@ impl<E: Engine> Keeper<E> {
             done = wanted;
         }
         if self.fatal.check().is_ok() {
-            // Nothing depends on it: the log has been synced for all that was told.
+            // This flush is optional: everything acknowledged is in the synced Raft log.
             if let Err(error) = self.flush() {
                 tracing::error!(
                     %error,
@@ -57,7 +57,7 @@ impl<E: Engine> Keeper<E> {
         if wanted.flushes != done.flushes {
             self.flush()?;
         } else if planted::is(Bug::SignUnsynced) {
-            // Nothing is synced for a signature.
+            // The planted bug skips the sync before a signature.
         } else if wanted.syncs != done.syncs || new_seal.is_some() {
             self.engine
                 .sync_segments()
@@ -69,11 +69,11 @@ impl<E: Engine> Keeper<E> {
         Ok(())
     }
 
-    /// Signed is only what a sync of our own log covers, whoever made it commit, and whose
-    /// segments are on disk.
+    /// Offers a seal for signing. Its segments must be on disk, and this node's own Raft log must
+    /// be synced, even if the entry was committed by other nodes' syncs.
     fn offer(&self, seal: &PendingSeal) -> std::io::Result<()> {
-        // Whatever was synced before: a log that was cut and written anew has entries of the same
-        // numbers that no sync covers.
+        // Always sync: after a truncation, new unsynced entries may have indexes that an earlier
+        // sync covered.
         if !planted::is(Bug::SignUnsynced) {
             self.sync_log()?;
         }

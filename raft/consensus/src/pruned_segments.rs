@@ -10,7 +10,7 @@ use crate::fatal::Fatal;
 
 type Action = Arc<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
 
-/// Deletes them. Both methods block, and fail once the node has ended.
+/// A handle for deleting pruned segments. Both methods block, and fail once the node has stopped.
 #[derive(Clone)]
 pub struct OldSegments {
     settle: Action,
@@ -26,7 +26,8 @@ impl fmt::Debug for OldSegments {
 impl OldSegments {
     pub(crate) fn new<E: Engine>(engine: &Arc<E>, fatal: &Fatal) -> Self {
         let action = |act: fn(&E, u64) -> Result<(), EngineError>| -> Action {
-            // The engine is released when the node ends, whoever has this still.
+            // Weak, so that the engine is released when the node stops, even if this handle
+            // remains.
             let (engine, fatal) = (Arc::downgrade(engine), fatal.clone());
             Arc::new(move |before| {
                 let engine = engine.upgrade().ok_or(ErrorKind::NotConnected)?;
@@ -35,20 +36,19 @@ impl OldSegments {
             })
         };
         Self {
-            // The log first: a durable state must not be ahead of it.
+            // Sync the Raft log first: a durable state must not be ahead of it.
             settle: action(|engine, _| engine.sync().and_then(|()| engine.flush()).map(drop)),
             forget: action(|engine, before| engine.forget(before)),
         }
     }
 
-    /// Makes the state durable as it is: from then on no start writes a frame again that the state
-    /// counts now.
+    /// Makes the current state durable, so that no replay rewrites the frames that it covers.
     pub fn settle(&self) -> io::Result<()> {
         (self.settle)(0)
     }
 
-    /// Deletes the segments below `before`, where one begins. Only what the state no longer needs
-    /// since [`OldSegments::settle`].
+    /// Deletes the segments below `before`, which must be a segment boundary. Call
+    /// [`OldSegments::settle`] first, so that no replay needs them.
     pub fn forget(&self, before: u64) -> io::Result<()> {
         (self.forget)(before)
     }

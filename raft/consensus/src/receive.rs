@@ -22,10 +22,10 @@ use crate::types::{LogId, NodeId, SnapshotMeta, Vote};
 use crate::wire::{PeerAnswer, PeerRefusal};
 use crate::workers::Away;
 
-/// How long pieces are kept for a sender that does not come back.
+/// How long the chunks of an interrupted transfer are retained.
 const PIECES_KEPT_FOR: Duration = Duration::from_secs(60);
 
-/// The side of a snapshot's transfer that takes it. Clones are the same.
+/// The receiving side of snapshot transfers. Clones share their state.
 pub(crate) struct Receiver<E: Engine> {
     pub(crate) raft: ConsensusCore<E>,
     pub(crate) engine: Arc<E>,
@@ -33,9 +33,9 @@ pub(crate) struct Receiver<E: Engine> {
     pub(crate) ways: BackfillPeers,
     pub(crate) away: Away,
     pub(crate) fatal: Fatal,
-    /// What came of a snapshot whose transfer broke off.
+    /// The chunks received before a transfer was interrupted.
     pub(crate) kept: Arc<Mutex<Option<SnapshotPieces>>>,
-    /// One state at a time is made and put in place.
+    /// Ensures that only one snapshot is staged and installed at a time.
     pub(crate) installs: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -54,7 +54,7 @@ impl<E: Engine> Clone for Receiver<E> {
     }
 }
 
-/// Which snapshot.
+/// Identifies a snapshot, so that its transfer can resume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SnapshotName {
     from: NodeId,
@@ -62,12 +62,12 @@ struct SnapshotName {
     bytes: u64,
 }
 
-/// The pieces of a snapshot so far.
+/// The chunks of a snapshot received so far.
 #[derive(Debug)]
 pub(crate) struct SnapshotPieces {
     name: SnapshotName,
     pieces: Vec<Bytes>,
-    /// How many bytes they are.
+    /// Total size of the chunks.
     pub(crate) bytes: u64,
 }
 
@@ -86,15 +86,15 @@ impl SnapshotPieces {
             return Err(PeerRefusal::Malformed);
         }
         self.bytes += piece.len() as u64;
-        // What the transport has given counts as long as it is held.
+        // Copy, because the transport's buffer counts against its budget while it is held.
         self.pieces.push(Bytes::copy_from_slice(piece));
         Ok(())
     }
 }
 
 impl<E: Engine> Receiver<E> {
-    /// For the pieces of a snapshot of `bytes` bytes; with `again` those that came before the
-    /// transfer broke off are there.
+    /// Starts receiving a snapshot of `bytes` bytes. With `again`, resumes from the chunks of an
+    /// interrupted transfer of the same snapshot.
     pub(crate) fn begin(
         &self,
         from: NodeId,
@@ -119,7 +119,7 @@ impl<E: Engine> Receiver<E> {
         })
     }
 
-    /// The transfer broke off. Returns when the pieces are not kept any longer.
+    /// Retains the chunks of an interrupted transfer, and returns once they have expired.
     pub(crate) async fn keep(&self, gathered: SnapshotPieces) {
         let name = gathered.name;
         drop(self.kept.lock().replace(gathered));
@@ -127,7 +127,8 @@ impl<E: Engine> Receiver<E> {
         drop(self.kept.lock().take_if(|kept| kept.name == name));
     }
 
-    /// Whether this node has what the snapshot would bring, once what is being installed is.
+    /// Waits for any running installation, then returns whether this node no longer needs the
+    /// snapshot.
     pub(crate) async fn has_settled(&self, meta: &SnapshotMeta) -> bool {
         let _none_on_its_way = self.installs.lock().await;
         self.has(meta)
@@ -137,13 +138,13 @@ impl<E: Engine> Receiver<E> {
         meta.last_log_id <= self.raft.metrics().borrow_watched().last_applied
     }
 
-    /// To the leader of `vote`, of a snapshot that this node needs no more.
+    /// The response to the leader of `vote` for a snapshot that this node does not need.
     pub(crate) fn settled(&self, vote: Vote) -> PeerAnswer {
         let newest = self.raft.metrics().borrow_watched().vote;
         PeerAnswer::Snapshot(if newest > vote { newest } else { vote })
     }
 
-    /// Makes the pieces this node's state.
+    /// Installs the received snapshot as this node's state.
     pub(crate) async fn install(
         &self,
         vote: Vote,
@@ -179,8 +180,8 @@ impl<E: Engine> Receiver<E> {
         Ok(PeerAnswer::Snapshot(response.vote))
     }
 
-    /// The open segment's beginning, which the snapshot goes on from, comes first: a state is never
-    /// durable without it.
+    /// Fetches the open segment up to the snapshot's head. The state must never be durable without
+    /// it.
     async fn fetch_head(
         &self,
         from: NodeId,
@@ -205,7 +206,8 @@ impl<E: Engine> Receiver<E> {
     }
 }
 
-/// openraft takes a snapshot that no leader of this vote can have made for a bug of its own.
+/// The snapshot's log position. `None` if the leader of `vote` cannot have created it, which
+/// openraft would treat as an internal bug.
 fn place_of(vote: &Vote, meta: &SnapshotMeta) -> Option<LogId> {
     meta.last_log_id
         .filter(|last| vote.committed && last.leader_id <= vote.leader_id)

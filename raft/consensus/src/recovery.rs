@@ -20,11 +20,11 @@ use crate::state::SharedState;
 use crate::state_machine::ConsensusCore;
 use crate::types::TypeConfig;
 
-/// Between two questions to the leader, while nobody leads.
+/// Delay between read index requests while there is no leader.
 const LEADER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Before the replay: the book holds every frame that the durable state counts, but for those below
-/// the snapshot that this node began with.
+/// Checks before the replay that the audit log has every frame that the durable state counts,
+/// except those before the snapshot from which this node started.
 pub(crate) fn check_loaded<E: Engine>(
     engine: &E,
     state: &State,
@@ -33,7 +33,8 @@ pub(crate) fn check_loaded<E: Engine>(
     let Some(head) = state.head() else {
         return Ok(());
     };
-    // Here too: the first entry of the next leader makes a record, so the replay ends behind it.
+    // Check the root now: the next leader's first entry adds a record, so the replay ends past this
+    // size.
     if let Some(MaxSigned { size, root }) = signed
         && head.size() == size
         && head.root() != root
@@ -56,8 +57,8 @@ pub(crate) fn check_loaded<E: Engine>(
     }
 }
 
-/// After the replay of all that the log holds: the book holds nothing more, and this node has
-/// signed nothing else.
+/// Checks after the whole Raft log is replayed that the audit log has no extra frames, and that it
+/// matches what this node has signed.
 pub(crate) fn check_replayed<E: Engine>(
     engine: &E,
     state: &State,
@@ -68,8 +69,8 @@ pub(crate) fn check_replayed<E: Engine>(
     if book > log {
         return Err(StartError::BookAhead { book, log });
     }
-    // A book behind the state is no fault of the past: the state counts a frame before it is
-    // written, and a write that fails ends the node with its own reason.
+    // The audit log may be behind the state here: the state counts a frame before it is written,
+    // and a failed write stops the node with its own error.
     let Some(MaxSigned { size, root }) = signed else {
         return Ok(());
     };
@@ -88,7 +89,7 @@ pub(crate) fn check_replayed<E: Engine>(
     }
 }
 
-/// The check after the replay, for whenever that is over.
+/// The deferred check that runs once the replay is complete.
 pub(crate) struct Replayed<E> {
     pub(crate) engine: Arc<E>,
     pub(crate) state: SharedState,
@@ -101,9 +102,10 @@ impl<E: Engine> Replayed<E> {
         check_replayed(&*self.engine, &state, self.signed)
     }
 
-    /// Once all that the cluster has committed is applied here. A node with peers may have applied
-    /// entries before its own log was synced, so a crash may have left its book ahead of its log;
-    /// the leader sends those entries again, and the book must hold nothing else.
+    /// Runs the check once everything that the cluster committed is applied locally. A node with
+    /// peers may apply entries before its own Raft log is synced, so a crash can leave its audit
+    /// log ahead. The leader sends those entries again, and the audit log must contain nothing
+    /// else.
     pub(crate) async fn when_recovered(
         self,
         raft: ConsensusCore<E>,
@@ -113,8 +115,8 @@ impl<E: Engine> Replayed<E> {
         if raft.wait_for_recovery(None).await.is_err() {
             return;
         }
-        // openraft's word covers what the log still has, not what a crash took from its end. A
-        // leader that hears a quorum knows of all that was ever committed.
+        // openraft's recovery covers only the entries still in the Raft log, not a tail lost in a
+        // crash. A leader with a quorum knows everything that was ever committed.
         let index = loop {
             if let Ok(index) = members.read_index().await {
                 break index;

@@ -15,10 +15,10 @@ use crate::options::WallClock;
 use crate::state::{Progress, SharedState, look_at};
 use crate::stored_state::StoredState;
 
-/// For what the leader names to be applied here.
+/// Timeout for applying entries up to the leader's read index.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(5);
 
-/// This node's copy of the state, and the way to change everybody's. Clones are the same.
+/// A handle for reading this node's state and committing commands. Clones share the replica.
 #[derive(Clone)]
 pub struct Replica {
     queue: CommandQueue,
@@ -57,13 +57,13 @@ impl Replica {
         }
     }
 
-    /// Commits a command: the result comes when its entry is on a quorum's disks and applied here.
-    /// Refusals are errors of the future; see [`CommitError`] for which of them are certain.
+    /// Commits a command. The future resolves when its entry is on a quorum's disks and applied
+    /// locally. See [`CommitError`] for which errors guarantee that it was not committed.
     pub fn commit(&self, command: &Command) -> Committing {
         self.queue.commit(command)
     }
 
-    /// Looks at the state. Apply waits meanwhile: copy what you need and return.
+    /// Reads the state. This blocks apply, so copy what you need and return.
     pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look_at(&self.state, look)
     }
@@ -74,7 +74,7 @@ impl Replica {
         &self.stored
     }
 
-    /// How far this node has applied, and when that changes.
+    /// Subscribes to the last applied position.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Progress> {
         self.progress.clone()
@@ -92,8 +92,8 @@ impl Replica {
         (self.clock)()
     }
 
-    /// Waits until this node has applied all that was committed anywhere before the call, so that
-    /// [`Replica::read`] after it misses nothing. Needs a leader that hears a quorum.
+    /// Waits until this node has applied everything committed before the call, so that a following
+    /// [`Replica::read`] is linearizable. Needs a leader with a quorum.
     pub async fn catch_up(&self) -> Result<(), CommitError> {
         let index = self.members.read_index().await?;
         let mut progress = self.progress.clone();
@@ -101,7 +101,7 @@ impl Replica {
         match tokio::time::timeout(CATCH_UP_WITHIN, applied).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(CommitError::Stopping),
-            // Cut off since the leader was asked.
+            // This node has lost contact since the leader responded.
             Err(_) => Err(CommitError::NoLeader),
         }
     }

@@ -17,12 +17,12 @@ thread_local! {
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// From here on, chance on this thread is a function of `seed`: for simulations, which must repeat.
+/// Seeds the election timeouts of this thread, so that simulations are reproducible.
 pub fn seed_chance(seed: u64) {
     SEED.set(Some(seed));
 }
 
-/// Chance for times: not for secrets.
+/// A random number generator for timeouts. Not cryptographically secure.
 #[derive(Debug)]
 pub(crate) struct TimerRandom(u64);
 
@@ -67,7 +67,7 @@ impl TryRng for TimerRandom {
     }
 }
 
-/// Tasks, timers and channels.
+/// The tokio runtime, with [`TimerRandom`] as its random number generator.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 

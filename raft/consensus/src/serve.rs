@@ -28,7 +28,7 @@ use crate::types::{NodeId, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{self, PeerAnswer, PeerHeader, PeerRefusal, PeerRequest};
 use crate::workers::Away;
 
-/// Answers peers for one node. Clones are the same.
+/// Handles peer requests for one node. Clones share their state.
 pub(crate) struct Served<E: Engine> {
     pub(crate) raft: ConsensusCore<E>,
     pub(crate) peers: Peers,
@@ -60,7 +60,7 @@ impl<E: Engine> Service for Served<E> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let member = metrics.membership_config.membership().get_node(&from);
-        // A node that lags may not know its newest peers; what they may say is less.
+        // A lagging node may not know its newest peers. Unknown peers may send only some requests.
         !self.peers.is_removed(from) && member.is_none_or(|member| member.is_known_by(key))
     }
 
@@ -82,7 +82,7 @@ impl<E: Engine> Service for Served<E> {
 }
 
 impl<E: Engine> Served<E> {
-    /// A message that may be acted on.
+    /// Decodes a message, and checks that its sender may send it.
     fn read(&self, from: NodeId, message: &Bytes) -> Result<PeerRequest, PeerRefusal> {
         let (header, request): (PeerHeader, _) =
             PeerRequest::decode(message).map_err(wire::unreadable)?;
@@ -140,7 +140,7 @@ impl<E: Engine> Served<E> {
             PeerRequest::Vote(request) => {
                 or_stopping(self.raft.vote(request).await, PeerAnswer::Vote)
             }
-            // They come on streams.
+            // These are only valid on streams.
             PeerRequest::Connect | PeerRequest::Snapshot { .. } | PeerRequest::SnapshotPiece(_) => {
                 PeerAnswer::Refused(PeerRefusal::Malformed)
             }
@@ -149,7 +149,7 @@ impl<E: Engine> Served<E> {
 
     /// Proposes a peer's batch, stamped by this node's clock, if this node leads.
     async fn forwarded(&self, from: NodeId, batch: Bytes) -> PeerAnswer {
-        // Nobody proposes in another's name.
+        // A peer may only forward its own batches.
         if !decode_place(&batch).is_ok_and(|place| NodeId::from(place.node) == from) {
             return PeerAnswer::Refused(PeerRefusal::Malformed);
         }
@@ -224,7 +224,7 @@ impl<E: Engine> Served<E> {
         }
     }
 
-    /// Until the peer ends the stream, or sends what it must not: then the stream ends here.
+    /// Yields appends until the peer ends the stream or sends any other message.
     fn later_appends(
         self,
         from: NodeId,
@@ -239,7 +239,8 @@ impl<E: Engine> Served<E> {
         })
     }
 
-    /// A snapshot, whose pieces are acknowledged but for the last: its answer is the snapshot's.
+    /// Receives and installs a snapshot. Acknowledges each chunk but the last, whose response is
+    /// the result of the installation.
     async fn take(
         &self,
         vote: Vote,

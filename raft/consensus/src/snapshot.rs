@@ -23,7 +23,7 @@ use crate::log_retention::Retention;
 use crate::types::{SnapshotMeta, TypeConfig};
 use crate::workers::Away;
 
-/// A snapshot as openraft hands it on.
+/// openraft's snapshot type, with [`Image`] as its content.
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, Image>;
 
 /// A snapshot's content.
@@ -31,13 +31,13 @@ pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, Image>;
 pub(crate) enum Image {
     /// This node's state, for a peer.
     Copy(StateCopy),
-    /// None: only the place was asked for.
+    /// No content: only the snapshot's log position was needed.
     Later,
-    /// A peer's state, which waits beside this node's.
+    /// A peer's state, staged next to this node's.
     Staged(Box<StagedSnapshot>),
 }
 
-/// Names the place of a snapshot.
+/// Builds a snapshot that has only a log position.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     pub(crate) meta: SnapshotMeta,
@@ -54,12 +54,12 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     }
 }
 
-/// The state of one moment, read as it is asked for. Clones are the same; the last one's end is
-/// the end of the reading.
+/// A point-in-time copy of the state, read on demand. Clones share the reader, which stops when the
+/// last clone is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct StateCopy {
     asks: mpsc::Sender<PartRequest>,
-    /// The log stays from here on, so that who has the copy can go on by it.
+    /// Retains the later Raft entries, so that the receiver can catch up from them.
     _hold: Arc<Retention>,
 }
 
@@ -69,7 +69,7 @@ struct PartRequest {
     reply: oneshot::Sender<SnapshotChunk>,
 }
 
-/// Some bytes of a copy.
+/// A chunk of a [`StateCopy`].
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotChunk {
     /// Length of the whole copy.
@@ -78,8 +78,8 @@ pub(crate) struct SnapshotChunk {
 }
 
 impl StateCopy {
-    /// The state as it is now, and its mark. The caller is the one that applies, so nothing changes
-    /// meanwhile.
+    /// Starts a copy of the current state, and returns it with its mark. Only the state machine
+    /// calls this, so no entry is applied meanwhile.
     pub(crate) async fn begin<E: Engine>(
         engine: &Arc<E>,
         away: &Away,
@@ -100,14 +100,14 @@ impl StateCopy {
         Ok((Self { asks, _hold }, mark))
     }
 
-    /// Bytes from `at` on; none at its end. Fails when the node does.
+    /// The chunk at offset `at`, which is empty at the end. `None` if the node has failed.
     pub(crate) async fn read(&self, at: u64) -> Option<SnapshotChunk> {
         let (reply, part) = oneshot::channel();
         self.asks.send(PartRequest { at, reply }).await.ok()?;
         part.await.ok()
     }
 
-    /// All of it.
+    /// Reads all chunks.
     pub(crate) async fn pieces(&self) -> Option<Vec<Bytes>> {
         let (mut pieces, mut at) = (Vec::new(), 0);
         loop {
@@ -143,7 +143,7 @@ async fn read_out<E: Engine>(
             total: pages.bytes(),
             bytes: pages.read(ask.at)?,
         };
-        // Who asked may have gone, and another asks.
+        // The requester may be gone, but another one may follow.
         drop(ask.reply.send(part));
         match asked.recv().await {
             Some(next) => ask = next,
@@ -152,7 +152,7 @@ async fn read_out<E: Engine>(
     }
 }
 
-/// A peer's state: made and written, and not yet this node's.
+/// A peer's state that is loaded and written to disk, but not yet adopted.
 #[derive(Debug)]
 pub(crate) struct StagedSnapshot {
     pub(crate) mark: AppliedMark,
@@ -161,13 +161,13 @@ pub(crate) struct StagedSnapshot {
     pub(crate) ticket: u64,
 }
 
-/// Why an image does not become a state.
+/// Why a snapshot could not be staged.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StageError {
     /// The storage failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The bytes are no state. Nothing is changed.
+    /// The bytes are not a valid state. The current state is unchanged.
     #[error("the snapshot does not contain a valid state")]
     Unfit,
 }
@@ -179,8 +179,8 @@ impl From<StoredBytesError> for StageError {
 }
 
 impl StagedSnapshot {
-    /// Makes the state of an image, and writes its rows beside those of the state that there is.
-    /// Takes seconds for millions of rows.
+    /// Loads the state from an image, and writes its rows next to those of the current state. Takes
+    /// seconds for millions of rows.
     pub(crate) fn new<E: Engine>(engine: &E, pieces: Vec<Bytes>) -> Result<Self, StageError> {
         let (mark, mut rows) = ImageRows::open(pieces)?;
         let (mut made, mut damaged) = (None, false);
@@ -210,7 +210,7 @@ impl StagedSnapshot {
     }
 }
 
-/// Whether the state is the one of the mark.
+/// Whether the state's last applied entry matches the mark.
 pub(crate) fn is_at(state: &State, mark: &AppliedMark) -> bool {
     let of_state = state.applied();
     let of_state = of_state.map(|applied| (applied.term, applied.log_index));

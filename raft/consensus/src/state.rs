@@ -6,7 +6,7 @@ use parking_lot::RwLock;
 
 use tollbook_state::State;
 
-/// The state that all read and one writes.
+/// The state, with many readers and the state machine as its only writer.
 pub(crate) type SharedState = Arc<RwLock<State>>;
 
 /// How far this node has applied.
@@ -16,7 +16,7 @@ pub struct Progress {
     pub index: u64,
 }
 
-/// Apply waits while somebody looks.
+/// Reads the state under its lock, which blocks apply.
 pub(crate) fn look_at<T>(state: &SharedState, look: impl FnOnce(&State) -> T) -> T {
     look(&state.read())
 }

@@ -40,11 +40,11 @@ use crate::types::{
 use crate::waiters::Waiters;
 use crate::workers::Away;
 
-/// What the state machine tells, and to whom.
+/// The state machine's notification channels and dependencies.
 pub(crate) struct Outlets {
     pub(crate) waiters: Waiters,
     pub(crate) progress: watch::Sender<Progress>,
-    /// Apart from the progress, so that who waits for a change is not woken by each call.
+    /// Separate from `progress`, so that watchers of changes are not woken by every call.
     pub(crate) changes: watch::Sender<u64>,
     pub(crate) wanted: watch::Sender<WantedCheckpoints>,
     pub(crate) on_frames: Option<FrameHook>,
@@ -55,25 +55,25 @@ pub(crate) struct Outlets {
     pub(crate) fatal: Fatal,
 }
 
-/// Consensus over the replicated state of an engine.
+/// The openraft instance for an engine's state machine.
 pub(crate) type ConsensusCore<E> = openraft::Raft<TypeConfig, StateMachine<E>>;
 
 /// The replicated state on an engine.
 pub(crate) struct StateMachine<E> {
     engine: Arc<E>,
     state: SharedState,
-    /// As stored with the state; none before the first entry.
+    /// The mark stored with the state. `None` before the first entry.
     mark: Option<AppliedMark>,
-    /// The cluster's version that the directory is stamped with.
+    /// The cluster version that the data directory is stamped with.
     version: u16,
-    /// Openraft asked for a snapshot, here or in an installed one.
+    /// Whether openraft has built or installed a snapshot.
     snapshot: bool,
     installed: SnapshotCount,
     outlets: Outlets,
     unflushed: Unflushed,
 }
 
-/// Since the keeper was last asked.
+/// The work since the last flush or sync was requested.
 #[derive(Default)]
 struct Unflushed {
     bytes: u64,
@@ -82,7 +82,7 @@ struct Unflushed {
 }
 
 impl<E: Engine> StateMachine<E> {
-    /// Loads what the engine holds.
+    /// Loads the stored state from the engine.
     pub(crate) fn open(engine: Arc<E>, outlets: Outlets) -> Result<Self, StartError> {
         let applied = engine.applied().map_err(FatalFailure::from)?;
         let mark = applied
@@ -128,20 +128,22 @@ impl<E: Engine> StateMachine<E> {
         }
         // Payloads before their records, so that a reader of a record finds its payload.
         let payload_bytes = self.write_payloads(&effects)?;
-        // The book before the database: a state must never be durable ahead of its frames.
+        // Write the audit log before the database: a state must never be durable ahead of its
+        // frames.
         let frame_bytes = payload_bytes + self.write_frames(&effects.frames)?;
-        // A crash here leaves frames ahead of the state; the replay finds them equal.
+        // A crash here leaves frames ahead of the state. The replay compares them and finds them
+        // equal.
         let mark = codec::encode_mark(self.advance(entry));
         self.engine
             .apply(index, &mark, &effects.writes)
             .map_err(|error| self.failed(error))?;
-        // A crash here, or before the next flush, loses the entry's rows; the log has it.
+        // A crash before the next flush loses the entry's rows, which the replay restores.
         self.count(entry, &effects, frame_bytes);
         self.tell(entry, place, effects);
         Ok(())
     }
 
-    /// Also the cluster's version after it.
+    /// Applies the entry to the in-memory state. Returns its effects and the new cluster version.
     fn change_state(&self, entry: &LogEntry, place: Option<BatchId>) -> (Effects, u16) {
         let leader = node_number(entry.log_id.leader_id.node_id);
         let node = place.map_or(leader, |place| place.node);
@@ -166,8 +168,8 @@ impl<E: Engine> StateMachine<E> {
         (effects, state.version())
     }
 
-    /// Before anything of a version is written: from then on no program that knows less opens the
-    /// directory, and this one goes no further than it knows.
+    /// Stamps the data directory with a cluster version before any data of that version is written,
+    /// so that older binaries refuse to open it. Fails if this binary does not support the version.
     fn reach(&mut self, version: u16, index: u64) -> io::Result<()> {
         if version <= self.version {
             return Ok(());
@@ -228,7 +230,7 @@ impl<E: Engine> StateMachine<E> {
         mark
     }
 
-    /// Asks the keeper for what is due.
+    /// Counts the entry's writes, and requests a flush, a sync or a seal when one is due.
     fn count(&mut self, entry: &LogEntry, effects: &Effects, frame_bytes: u64) {
         let index = entry.log_id.index;
         let rows = effects.writes.iter();
@@ -292,7 +294,7 @@ impl<E: Engine> StateMachine<E> {
         self.outlets.fatal.fail(failure)
     }
 
-    /// A copy that comes without the network is taken apart and made a state here.
+    /// Stages the image if necessary, which is the case for a copy that bypassed the network.
     async fn staged(&self, image: Image) -> io::Result<StagedSnapshot> {
         match image {
             Image::Staged(staged) => Ok(*staged),
@@ -340,11 +342,12 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
     {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            // A panic would leave openraft, and all who wait, without an answer.
+            // An uncaught panic would leave openraft and all waiting callers without a response.
             let applied = catch_unwind(AssertUnwindSafe(|| self.apply_entry(&entry)));
             let index = entry.log_id.index;
             applied.unwrap_or_else(|_| Err(self.failed(FatalFailure::Apply { index })))?;
-            // After the receipts: the proposer takes the end of its batch for the end of waiting.
+            // Respond after the receipts are delivered: the proposer stops waiting on this
+            // response.
             if let Some(responder) = responder {
                 responder.send(EntryApplied);
             }
@@ -375,7 +378,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
                 "the snapshot's content does not match its log position",
             ));
         }
-        // Who hands over the snapshot has fetched it: nothing is changed for one that cannot go on.
+        // The caller must have fetched the open segment. Check that before anything is changed.
         let here = state.head().map_or(Ok(true), |head| {
             backfill::is_here(&*self.engine, &head_place(head))
         });
@@ -389,15 +392,15 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         let adopted = away.run(move || engine.adopt_state(ticket)).await;
         let adopted = adopted.ok_or_else(|| io::Error::other("the state was not replaced"))?;
         adopted.map_err(|error| self.failed(error))?;
-        // A crash here leaves the new state, and the head's beginning beside the book: the next
-        // start puts it in place. Openraft purges the log behind it then.
+        // A crash here leaves the new state with its open segment still staged. The next start
+        // adopts the segment, and openraft then purges the Raft log up to the snapshot.
         backfill::settle_head(&*self.engine, state.head()).map_err(|error| self.failed(error))?;
         let old = {
             let mut shared = self.state.write();
             self.installed.fetch_add(1, Ordering::Relaxed);
             std::mem::replace(&mut *shared, state)
         };
-        // Millions of rows take their time to go, too.
+        // Dropping millions of rows is slow, so do it off this thread.
         away.spawn(async move { drop(old) });
         self.outlets.counters.applied(mark.applied.index);
         let index = mark.applied.index;
@@ -425,7 +428,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
     }
 }
 
-/// The stored state, which must be the one of the mark.
+/// Loads the stored state, which must match the mark.
 pub(crate) fn load(mark: Option<&AppliedMark>, engine: &impl Engine) -> Result<State, StartError> {
     let rows = engine.view().and_then(|view| memory_rows(&*view));
     let rows = rows.map_err(FatalFailure::from)?;

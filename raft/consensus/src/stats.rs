@@ -22,19 +22,19 @@ pub struct Stats {
     pub commands: u64,
     /// Entries that this node proposed.
     pub batches: u64,
-    /// Commands refused because too many waited.
+    /// Commands rejected because the queue was full.
     pub refused: u64,
     /// Syncs of the log.
     pub syncs: u64,
-    /// Writes that those syncs covered. Over `syncs` it is the group size.
+    /// Writes that those syncs covered. Divide by `syncs` for the mean group size.
     pub synced_writes: u64,
     /// Time spent in those syncs.
     pub sync_micros_sum: u64,
-    /// How long they took.
+    /// Histogram of sync durations; see [`MICROS_BUCKETS`].
     pub sync_micros: [u64; MICROS_BUCKETS],
-    /// Frames written to the book, and compared with it.
+    /// Frames written to the audit log.
     pub frames_written: u64,
-    /// Frames that the book held already.
+    /// Frames that the audit log already had, and that were only compared.
     pub frames_compared: u64,
     /// Flushes of the state.
     pub state_flushes: u64,

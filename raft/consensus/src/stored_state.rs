@@ -16,7 +16,7 @@ const PAGE_BYTES: usize = 256 << 10;
 #[derive(Clone)]
 pub struct StoredState(Weak<dyn Engine>);
 
-/// The state of one moment, in the format of a backup.
+/// A point-in-time view of the state, which can be written in the backup format.
 pub struct StateImage<'a>(&'a dyn StateView);
 
 impl fmt::Debug for StoredState {
@@ -62,7 +62,8 @@ impl StoredState {
 }
 
 impl StateImage<'_> {
-    /// Hands out the bytes that `State::from_bytes` reads, in pieces. Each call gives the same.
+    /// Passes the bytes that `State::from_bytes` reads to `piece`, in chunks. Each call yields the
+    /// same bytes.
     pub fn write(&self, mut piece: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<()> {
         let count = memory_rows(self.0).map_err(io::Error::other)?.len();
         piece(encode_row_count(count))?;

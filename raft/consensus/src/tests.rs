@@ -26,7 +26,7 @@ use crate::types::TypeConfig;
 use crate::waiters::Waiters;
 use crate::workers::Workers;
 
-/// Time passes when all wait, so the suite's pauses cost nothing.
+/// A runtime with a paused clock, so that the suite's sleeps take no real time.
 pub(crate) fn runtime() -> Runtime {
     Builder::new_current_thread()
         .enable_time()
@@ -35,7 +35,7 @@ pub(crate) fn runtime() -> Runtime {
         .unwrap()
 }
 
-/// A directory is stamped with the cluster's version.
+/// A data directory is stamped with the cluster version, so both constants must agree.
 #[test]
 fn a_program_opens_the_directories_of_all_versions_that_it_speaks() {
     assert_eq!(FORMAT, u32::from(SPEAKS));
@@ -110,7 +110,7 @@ fn the_real_engine_passes_the_store_suite() {
         .unwrap();
 }
 
-/// What was appended is read back after reopening, through our own bytes.
+/// Appended entries are read back after reopening, through this crate's encoding.
 #[test]
 fn votes_and_entries_survive_a_power_loss_after_their_flush() {
     use openraft::RaftLogReader;
@@ -157,7 +157,7 @@ fn votes_and_entries_survive_a_power_loss_after_their_flush() {
     });
 }
 
-/// Entries that begin a log and seal it.
+/// Entries that create an audit log and seal it.
 fn first_entries() -> Vec<crate::types::LogEntry> {
     use openraft::entry::RaftEntry;
     use tollbook_state::codec::encode_batch;
@@ -205,7 +205,7 @@ fn first_entries() -> Vec<crate::types::LogEntry> {
     ]
 }
 
-/// A node that is given a snapshot holds the state of the one that made it, also after reopening.
+/// A node that installs a snapshot has the sender's state, also after reopening.
 #[test]
 fn an_installed_snapshot_is_the_state_it_was_made_of() {
     use futures_util::stream;
@@ -246,7 +246,7 @@ fn an_installed_snapshot_is_the_state_it_was_made_of() {
             .unwrap_err();
         assert_eq!(digest(&to), before);
 
-        // Nothing of the open segment has come.
+        // The open segment has not been fetched yet.
         to.install_snapshot(&snapshot.meta, Image::Copy(copy.clone()))
             .await
             .unwrap_err();

@@ -10,16 +10,15 @@ use tokio::sync::mpsc;
 
 use crate::types::{NodeId, Peer};
 
-/// Sends messages to peers, and hands what peers send to a [`Service`].
+/// Sends messages to peers, and passes their messages to a [`Service`].
 ///
-/// A message that fails may have arrived all the same. None is ever delivered twice by one call,
-/// and none to another node than the one that was meant: a transport proves who it speaks to.
+/// A failed message may still have arrived. A call never delivers its message twice, or to the
+/// wrong node: the transport authenticates each peer.
 pub trait PeerTransport: Send + Sync + 'static {
-    /// From now on, hands messages and streams of peers to `service`, until it is called again or
-    /// dropped with the transport. Called once, from the runtime that the node runs on.
+    /// Starts passing peers' messages and streams to `service`. Called once, on the node's runtime.
     fn serve(&self, service: Arc<dyn Service>);
 
-    /// One message, and its answer. Fails after `within` at the latest.
+    /// Sends one message and returns its response. Fails after `within` at the latest.
     fn call(
         &self,
         to: Addressee,
@@ -28,8 +27,8 @@ pub trait PeerTransport: Send + Sync + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Result<Bytes, LinkError>>;
 
-    /// A stream to a peer: messages arrive in order, each is answered, answers come in order.
-    /// Fails after `within` if none can be had.
+    /// Opens a stream to a peer. Messages and their responses are delivered in order. Fails if the
+    /// stream is not open after `within`.
     fn open(
         &self,
         to: Addressee,
@@ -37,45 +36,45 @@ pub trait PeerTransport: Send + Sync + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Result<Channel, LinkError>>;
 
-    /// Ends connections and stops listening. Returns when peers have been told, or soon after.
+    /// Closes all connections and stops listening. Waits briefly for peers to be notified.
     fn close(&self) -> BoxFuture<'static, ()>;
 }
 
-/// Takes what peers send.
+/// Handles messages and streams from peers.
 pub trait Service: Send + Sync + 'static {
-    /// Whether a node may be listened to that has proved to hold `key`. The authority's word is not
-    /// enough: a node that was removed has had the authority's key.
+    /// Whether to accept a node that has proved possession of `key`. A certificate from the CA is
+    /// not enough, because a removed node once had the CA's key.
     fn knows(&self, from: NodeId, key: &[u8; 32]) -> bool;
 
-    /// Answers a message of the peer that the transport has proved to be `from`.
+    /// Answers a message from the authenticated peer `from`.
     fn call(&self, from: NodeId, message: Bytes) -> BoxFuture<'static, Bytes>;
 
     /// Answers a stream's messages, in order, until either side ends it.
     fn open(&self, from: NodeId, channel: Channel) -> BoxFuture<'static, ()>;
 }
 
-/// Whom a message is for.
+/// The recipient of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Addressee {
-    /// Its number, which its certificate must name.
+    /// The node ID, which its certificate must contain.
     pub node: NodeId,
-    /// Where it is.
+    /// Its address and public key.
     pub peer: Peer,
 }
 
-/// What goes before what on one connection.
+/// The priority of a message on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// Snapshots and segments.
     Bulk,
     /// Entries, and commands for the leader.
     Usual,
-    /// Votes and heartbeats: late ones cost an election.
+    /// Votes and heartbeats. Delaying them can cause an election.
     Urgent,
 }
 
-/// One end of a stream. Dropping `send` ends one's own side; a closed `receive` is the other's end
-/// or a broken connection.
+/// One end of a stream. Dropping `send` closes this side. `receive` closes when the peer closes its
+/// side or the connection fails.
 #[derive(Debug)]
 pub struct Channel {
     /// To the peer. Full while the peer does not read.
@@ -84,39 +83,34 @@ pub struct Channel {
     pub receive: mpsc::Receiver<Bytes>,
 }
 
-/// Messages of a stream that wait in a [`Channel`].
+/// The capacity of a [`Channel`] in each direction, in messages.
 pub const CHANNEL_MESSAGES: usize = 64;
 
-/// Why a message has no answer.
+/// Why a message got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
-    /// The node does not answer there, or another one does. The message was not delivered.
+    /// The node does not respond at its address, or another node does. The message was not
+    /// delivered.
     #[error("node {node} cannot be reached at `{address}`: {reason}")]
     Unreachable {
-        /// Which.
         node: NodeId,
-        /// Where.
         address: String,
-        /// What the transport says.
         reason: String,
     },
-    /// The connection broke while the message was on its way. It may have arrived.
+    /// The connection failed while the message was in flight. It may have arrived.
     #[error("the connection to node {node} failed: {reason}")]
     Broken {
-        /// Which.
         node: NodeId,
-        /// What the transport says.
         reason: String,
     },
-    /// No answer in time. The message may have arrived.
+    /// The response timed out. The message may have arrived.
     #[error("node {node} did not respond in time")]
     Late {
-        /// Which.
         node: NodeId,
     },
 }
 
-/// No peers: every message is unreachable, and said to be. For a cluster of one.
+/// The transport of a single-node cluster. Every message fails as unreachable.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoPeers;
 

@@ -7,33 +7,33 @@ use openraft::vote;
 
 use crate::runtime::Runtime;
 
-/// A node's number. At most `u32::MAX`, which is what records and frames hold.
+/// A node's ID. At most `u32::MAX`, because records and frames store 32 bits.
 pub type NodeId = u64;
 
-/// What the cluster knows of a member. All of it is public.
+/// A member's name, addresses and keys. All of it is public.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
-    /// What people call it.
+    /// The display name.
     pub name: String,
-    /// Where clients reach it.
+    /// The address for clients.
     pub data_address: String,
-    /// Where its peers reach it.
+    /// The address for other nodes.
     pub peer_address: String,
     /// C2SP verifier key of its cosigning key.
     pub verifier_key: String,
-    /// The public key of its certificates; zeros of a node that was a member before it had any.
+    /// The public key of its certificates. All zeros if it became a member before it had one.
     pub certificate: [u8; 32],
 }
 
 impl Peer {
-    /// Whether whoever has proved to hold `key` may be this member.
+    /// Whether the holder of `key` may act as this member.
     pub(crate) fn is_known_by(&self, key: &[u8; 32]) -> bool {
         self.certificate == [0; 32] || self.certificate == *key
     }
 }
 
-/// What an entry of the log holds: the proposer's bytes, and the leader's time outside them, so
-/// that forwarding re-encodes nothing.
+/// The content of a Raft entry. The leader's timestamp is separate from the proposer's bytes, so
+/// that a forwarded batch is not encoded again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Proposal {
     /// The leader's clock, in microseconds since the epoch.
@@ -48,8 +48,8 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What openraft hands back for an entry: that it is applied. Results travel through the receipts
-/// of the apply stream, at every node alike.
+/// openraft's response for an applied entry. It carries no results: on every node, those come from
+/// the receipts that apply produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EntryApplied;
 
@@ -60,7 +60,7 @@ impl fmt::Display for EntryApplied {
 }
 
 openraft::declare_raft_types!(
-    /// openraft's parameters.
+    /// openraft's type parameters.
     pub(crate) TypeConfig:
         D = Proposal,
         R = EntryApplied,

@@ -11,11 +11,10 @@ use tollbook_state::{CommandResult, Receipts};
 
 use crate::error::CommitError;
 
-/// Where one command's result goes.
+/// The channel for one command's result.
 pub(crate) type ResultSender = oneshot::Sender<Result<CommandResult, CommitError>>;
 
-/// Batches of this boot that are on their way. Bounded by
-/// [`crate::limits::BATCHES_IN_FLIGHT_LIMIT`].
+/// The in-flight batches of this boot. Bounded by [`crate::limits::BATCHES_IN_FLIGHT_LIMIT`].
 #[derive(Clone, Debug)]
 pub(crate) struct Waiters {
     node: u32,
@@ -23,11 +22,11 @@ pub(crate) struct Waiters {
     batches: Arc<Mutex<BTreeMap<u64, Waiting>>>,
 }
 
-/// A batch that is on its way.
+/// An in-flight batch.
 #[derive(Debug)]
 struct Waiting {
     answers: Vec<ResultSender>,
-    /// Dropped when the batch is settled, whatever it came to.
+    /// Dropped when the batch completes, with any result.
     _settled: oneshot::Sender<()>,
 }
 
@@ -48,8 +47,8 @@ impl Waiters {
         }
     }
 
-    /// Before the batch is proposed: it may be applied at once. What comes back is closed when the
-    /// batch is settled.
+    /// Registers a batch. Call this before proposing, because it may be applied immediately. The
+    /// returned channel closes when the batch completes.
     pub(crate) fn wait(&self, sequence: u64, answers: Vec<ResultSender>) -> oneshot::Receiver<()> {
         let (settled, is_settled) = oneshot::channel();
         let waiting = Waiting {
@@ -61,7 +60,7 @@ impl Waiters {
         is_settled
     }
 
-    /// Hands out what the batch's commands came to, if it is one of ours that still waits.
+    /// Delivers the results of a batch's commands, if it is this boot's and still has waiters.
     pub(crate) fn deliver(&self, receipts: Receipts) {
         let Some(waiting) = self.take(receipts.place) else {
             return;
@@ -69,12 +68,12 @@ impl Waiters {
         let mut results = receipts.results.into_iter().map(Ok);
         for answer in waiting.answers {
             let result = results.next().unwrap_or(Err(CommitError::Unknown));
-            // Who asked may have left; the command is done all the same.
+            // The caller may be gone; the command has been applied regardless.
             drop(answer.send(result));
         }
     }
 
-    /// The batch is done, and left no results: it was applied before, or could not be read.
+    /// Completes a batch that produced no results, because it was a duplicate or undecodable.
     pub(crate) fn give_up(&self, place: BatchId) {
         let waiting = self.take(place);
         waiting
@@ -83,7 +82,7 @@ impl Waiters {
             .for_each(|answer| fail(answer, CommitError::Unknown));
     }
 
-    /// The batch came to this before it was applied.
+    /// Fails a batch that has not been applied locally.
     pub(crate) fn fail(&self, sequence: u64, error: CommitError) {
         let waiting = self.batches.lock().remove(&sequence);
         waiting

@@ -14,20 +14,19 @@ use openraft::raft::{
 use crate::codec::{self, StoredBytes, StoredBytesError, put_bytes, put_membership, put_option};
 use crate::types::{LogId, NodeId, Peer, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
-/// Version of all messages. Nodes of two versions refuse each other's.
+/// The protocol version. Nodes reject messages of any other version.
 pub(crate) const WIRE: u8 = 1;
 
-/// Entries of one append.
+/// Maximum number of entries in one append.
 const ENTRIES_LIMIT: u64 = 65_536;
 
-/// Whose message it is.
+/// Identifies the sender of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PeerHeader {
-    /// Which cluster's: the beginning of a hash of its origin.
+    /// The cluster ID: a truncated hash of the log ID.
     pub(crate) cluster: [u8; 16],
-    /// Which node's.
     pub(crate) from: NodeId,
-    /// Counts the starts of that node's directory.
+    /// The start count of the sender's data directory.
     pub(crate) start: u64,
     /// Random per start.
     pub(crate) boot: u64,
@@ -35,167 +34,160 @@ pub(crate) struct PeerHeader {
     pub(crate) wall: u64,
 }
 
-/// What a node asks a peer.
+/// A request to a peer.
 #[derive(Clone, Debug)]
 pub(crate) enum PeerRequest {
-    /// Entries, or none: a heartbeat.
+    /// Entries to append. Without entries, a heartbeat.
     Append(AppendEntriesRequest<TypeConfig>),
-    /// For the program above: consensus does not look into it.
+    /// An application-level request, opaque to this crate.
     Ask(Bytes),
-    /// A change of the members, for the leader.
+    /// A membership change, for the leader.
     Change(MemberChange),
-    /// Begins a stream for the program above: once it is taken, its bytes follow both ways.
+    /// Opens an application-level stream. Once it is accepted, opaque bytes follow both ways.
     Connect,
     /// A batch for the leader to propose.
     Forward(Bytes),
-    /// Would you vote for me?
+    /// Asks whether the peer would grant a vote.
     PreVote(VoteRequest<TypeConfig>),
-    /// Up to where must I have applied, to have seen all that was done before I asked?
+    /// Asks the leader for the index that must be applied for a linearizable read.
     ReadIndex,
-    /// About segments of the book: `backfill` knows what it says.
+    /// A request for audit log segments or payloads, as encoded by `backfill`.
     Segments(Bytes),
-    /// Begins a snapshot, whose pieces follow.
+    /// Starts a snapshot transfer. The chunks follow.
     Snapshot {
-        /// The leader's.
+        /// The leader's vote.
         vote: Vote,
-        /// Its place.
+        /// The snapshot's log position and membership.
         meta: SnapshotMeta,
-        /// Length of all pieces.
+        /// Total length of all chunks.
         bytes: u64,
-        /// Its transfer broke off: how much of it is there?
+        /// Resumes an interrupted transfer: the peer reports how many bytes it has.
         again: bool,
     },
-    /// The next piece of a snapshot.
+    /// The next chunk of a snapshot.
     SnapshotPiece(Bytes),
-    /// Stand for election: the leader hands over.
+    /// The leader transfers leadership, and asks the peer to start an election.
     Transfer(TransferLeaderRequest<TypeConfig>),
-    /// Vote for me.
+    /// Requests a vote.
     Vote(VoteRequest<TypeConfig>),
 }
 
-/// A change of the members.
+/// A change of the cluster's membership or leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Takes a node in that gets entries and has no vote, or changes what is known of a member.
+    /// Adds a node that receives entries but does not vote, or updates a member's details.
     AddLearner {
-        /// Its number, never used before by another.
+        /// The node ID, which no other node may ever have had.
         node: NodeId,
-        /// How it is reached.
+        /// Its name, addresses and keys.
         peer: Peer,
     },
-    /// Gives a learner a vote.
+    /// Makes a learner a voter.
     Promote {
-        /// Which.
         node: NodeId,
     },
-    /// Takes a node out for good.
+    /// Removes a node permanently.
     Remove {
-        /// Which.
         node: NodeId,
     },
-    /// Hands leadership to a voter.
+    /// Transfers leadership to a voter.
     Transfer {
-        /// To whom.
         node: NodeId,
     },
 }
 
-/// What a peer answers.
+/// The response to a [`PeerRequest`].
 #[derive(Clone, Debug)]
 pub(crate) enum PeerAnswer {
-    /// How far the peer's log is flushed, or why it takes nothing.
+    /// How far the peer's log is flushed, or why it rejected the append.
     Appended(StreamAppendResult<TypeConfig>),
-    /// From the program above.
+    /// An application-level response.
     Asked(Bytes),
-    /// The change is committed, or the leader has been asked to hand over.
+    /// The change is committed, or the leadership transfer has begun.
     Changed(Result<(), ChangeError>),
-    /// The program above has taken the stream.
+    /// The application-level stream is accepted.
     Connected,
-    /// What became of a batch.
     Forwarded(ForwardResult),
-    /// So many bytes of a snapshot are there, from its beginning on.
+    /// How many bytes of the snapshot the peer already has.
     Gathered(u64),
-    /// Nothing was done.
+    /// The request was rejected and had no effect.
     Refused(PeerRefusal),
-    /// Apply up to here, if anywhere.
+    /// The read index, or `None` if the peer cannot confirm that it is the leader.
     ReadIndex(Option<u64>),
-    /// About segments of the book.
+    /// A response from `backfill`.
     Segments(Bytes),
-    /// Whether the peer has taken a snapshot.
+    /// The final response to a snapshot transfer, with the peer's vote.
     Snapshot(Vote),
-    /// A piece of it arrived.
+    /// Acknowledges a snapshot chunk.
     Piece,
-    /// Whether the peer stands for election.
+    /// Whether the peer starts an election.
     Transfer(TransferLeaderResponse<TypeConfig>),
-    /// A vote, or a word on one.
+    /// The response to a vote or pre-vote request.
     Vote(VoteResponse<TypeConfig>),
 }
 
-/// Why the members did not change.
+/// Why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// Another change is not done yet. Nothing was done.
+    /// Another change is in progress. Nothing was changed.
     #[error("another membership change is in progress; try again")]
     Busy,
-    /// The change would do harm, or names nobody.
+    /// The change would be harmful, or names an unknown node.
     #[error("cannot change the cluster membership: {reason}")]
     Impossible {
-        /// Why.
         reason: String,
     },
-    /// No leader was found, or it does not answer. Nothing is known of the change.
+    /// No leader was found, or it does not respond. The change may have been made.
     #[error("the cluster has no reachable leader; try again")]
     NoLeader,
-    /// The node that was asked does not lead. Nothing was done.
+    /// The node that was asked is not the leader. Nothing was changed.
     #[error("the node that received the request is not the leader")]
     NotLeader {
-        /// Who does, if it is known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
 }
 
-/// What became of a forwarded batch.
+/// The result of forwarding a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ForwardResult {
     /// Its entry is applied at the leader.
     Done,
     /// Not proposed.
     NotLeader {
-        /// Who leads, if it is known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// Proposed, and nobody knows whether it is committed.
+    /// Proposed, but it is unknown whether it committed.
     Unknown,
 }
 
-/// Why a node does not take a peer's message.
+/// Why a node rejects a peer's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerRefusal {
-    /// Not a message, or none that a peer of this version sends.
+    /// The message is not valid in this protocol version.
     #[error("cannot decode the message")]
     Malformed,
-    /// It speaks another version.
+    /// The sender uses another protocol version.
     #[error("the peer uses protocol version {version}, but this binary uses {WIRE}")]
     Version {
-        /// Which.
         version: u8,
     },
-    /// Of another cluster.
     #[error("the peer belongs to another cluster")]
     OtherCluster,
-    /// The header names another node than the transport has proved.
+    /// The header names a different node than the one that the transport authenticated.
     #[error("the message's sender does not match its certificate")]
     OtherNode,
-    /// It was a member once.
+    /// The sender was removed from the cluster.
     #[error("the peer was removed from the cluster")]
     Removed,
-    /// A later start of this node was seen: its disk was rolled back, or copied.
+    /// A later start of the sender was seen: its disk was rolled back or copied.
     #[error("the peer's data directory was rolled back or copied: a later start of it was seen")]
     RolledBack,
     /// The node is stopping, or failed.
     #[error("the peer is stopping")]
     Stopping,
-    /// It is no member as far as this node knows, and asks for what only members get.
+    /// The sender is not a known member, and its request is only for members.
     #[error("the peer is not a member")]
     Stranger,
 }
@@ -221,8 +213,8 @@ impl PeerHeader {
 }
 
 impl PeerRequest {
-    /// Whether a node must know the sender as a member. What makes a log the same everywhere must
-    /// get through to one that lags and does not know its newest peers.
+    /// Whether the sender must be a known member. Replication and election messages are exempt,
+    /// because they must reach a lagging node that does not know its newest peers.
     pub(crate) const fn is_for_members(&self) -> bool {
         match self {
             Self::Ask(_)
@@ -322,7 +314,7 @@ impl PeerRequest {
         }
     }
 
-    /// Reads a message. Batches and pieces share its memory.
+    /// Decodes a request. Batches and snapshot chunks share the message's memory.
     pub(crate) fn decode(message: &Bytes) -> Result<(PeerHeader, Self), StoredBytesError> {
         let mut cursor = StoredBytes::open_as(WIRE, message)?;
         let header = PeerHeader::take(&mut cursor)?;
@@ -412,7 +404,7 @@ impl PeerAnswer {
         codec::end(out)
     }
 
-    /// Reads an answer. What the program above said shares its memory.
+    /// Decodes a response. Opaque bodies share the message's memory.
     pub(crate) fn decode(message: &Bytes) -> Result<(PeerHeader, Self), StoredBytesError> {
         let mut cursor = StoredBytes::open_as(WIRE, message)?;
         let header = PeerHeader::take(&mut cursor)?;
@@ -680,7 +672,7 @@ fn node(cursor: &mut StoredBytes<'_>) -> Result<Option<u64>, StoredBytesError> {
     }
 }
 
-/// What a peer that sent this is told.
+/// The rejection to send for an undecodable message.
 pub(crate) const fn unreadable(error: StoredBytesError) -> PeerRefusal {
     match error {
         StoredBytesError::Version { version, known: _ } => PeerRefusal::Version { version },
@@ -690,7 +682,7 @@ pub(crate) const fn unreadable(error: StoredBytesError) -> PeerRefusal {
     }
 }
 
-/// A snapshot's answer, as the library has it.
+/// Builds openraft's response to a snapshot.
 pub(crate) const fn snapshot_response(vote: Vote) -> SnapshotResponse<TypeConfig> {
     SnapshotResponse { vote }
 }

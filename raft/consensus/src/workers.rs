@@ -10,8 +10,8 @@ use tokio_util::task::TaskTracker;
 use crate::error::StartError;
 use crate::fatal::{Fatal, FatalFailure};
 
-/// Where work goes that would hold up consensus: to threads of its own, or into tasks where nothing
-/// blocks. Clones are the same.
+/// Runs work that would block consensus: on blocking threads, or inline and in tasks if the engine
+/// never blocks. Clones share their tasks.
 #[derive(Clone, Debug)]
 pub(crate) struct Away {
     tasks: TaskTracker,
@@ -19,7 +19,7 @@ pub(crate) struct Away {
 }
 
 impl Away {
-    /// Does the work and gives what it returns; nothing if it panicked.
+    /// Runs `work` and returns its result, or `None` if it panicked.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -31,7 +31,7 @@ impl Away {
         }
     }
 
-    /// Begins a task that blocks from time to time. The node's end waits for its end.
+    /// Spawns a task that sometimes blocks. Shutdown waits for it.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if self.threads {
             let runtime = Handle::current();
@@ -42,7 +42,7 @@ impl Away {
     }
 }
 
-/// The node's workers.
+/// A node's background threads and tasks.
 pub(crate) struct Workers {
     tasks: TaskTracker,
     threads: Option<Vec<thread::JoinHandle<()>>>,
@@ -65,7 +65,7 @@ impl Workers {
         }
     }
 
-    /// For work that comes up while the node runs.
+    /// A handle for offloading work while the node runs.
     pub(crate) fn away(&self) -> Away {
         Away {
             tasks: self.tasks.clone(),
@@ -73,12 +73,12 @@ impl Workers {
         }
     }
 
-    /// Where tasks are spawned that an orderly stop waits for.
+    /// The tracker of the tasks that a graceful shutdown waits for.
     pub(crate) fn tasks(&self) -> TaskTracker {
         self.tasks.clone()
     }
 
-    /// Runs `work` to its end. A panic in it is the end of the node: others wait for its answers.
+    /// Runs `work` in the background. A panic is fatal to the node, because other tasks wait on it.
     pub(crate) fn run(
         &mut self,
         name: &'static str,

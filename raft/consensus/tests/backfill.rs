@@ -1,4 +1,4 @@
-//! Two books joined by a fetch in memory: one whole, one that begins with a snapshot's head.
+//! Tests backfill between in-memory audit logs: one complete, and one that starts from a snapshot.
 #![expect(
     clippy::indexing_slicing,
     clippy::panic,
@@ -35,7 +35,7 @@ impl Picks {
     }
 }
 
-/// A log's frames, and the head behind each.
+/// An audit log's frames, each with the head after it.
 struct Log(Vec<(Frame, Head)>);
 
 impl Log {
@@ -57,7 +57,7 @@ impl Log {
                     frames.push((frame, head.clone()));
                 }
             }
-            // Both ways to close a segment before it is full.
+            // Use both triggers that close a segment before it is full.
             if segment % 2 == 0 {
                 entry.config_epoch += 1;
             } else {
@@ -91,7 +91,7 @@ impl Log {
     }
 }
 
-/// Small enough that an entry's fit one frame.
+/// Random records for one entry, small enough to fit in one frame.
 fn records(picks: &mut Picks) -> Vec<Vec<u8>> {
     let count = 1 + picks.below(4);
     let record = |_| {
@@ -128,7 +128,7 @@ fn honest(machine: &Machine) -> Peer {
     Arc::new(move |message| Some(answer(&*engine, message)))
 }
 
-/// Peers by number, and what they answered.
+/// The peers by ID, and a log of their responses.
 #[derive(Clone, Default)]
 struct Network {
     peers: BTreeMap<u64, Peer>,
@@ -167,7 +167,7 @@ impl Network {
         )
     }
 
-    /// Segments in the order in which they were read, and bytes of answers.
+    /// The segments in the order in which they were read, and the total bytes of the responses.
     fn read(&self) -> (Vec<u64>, usize) {
         let answered = self.answered.lock().unwrap();
         let reads = answered.iter().filter(|(_, message, _)| message[1] == 2);
@@ -191,7 +191,7 @@ fn runtime() -> Runtime {
         .unwrap()
 }
 
-/// As a snapshot is installed.
+/// Performs the storage steps of installing a snapshot.
 async fn install(
     backfill: &Backfill<Memory>,
     engine: &Memory,
@@ -207,7 +207,7 @@ async fn install(
     Ok(())
 }
 
-/// Until the book is whole, or a minute has passed.
+/// Runs backfill until the audit log is complete, or a minute has passed.
 async fn fill(backfill: &Backfill<Memory>) -> Result<Reach, EngineError> {
     let mut reach = backfill.reach();
     let stop = CancellationToken::new();
@@ -226,7 +226,7 @@ fn two_hundred_segments_come_newest_first_and_byte_for_byte() {
     let network = Network::of([honest(&source)]);
     let machine = Machine::new();
     let count = log.0.len();
-    // Inside the open segment, which grows on meanwhile.
+    // The snapshot is inside the open segment, which keeps growing.
     let at = count - 2;
     runtime().block_on(async {
         let backfill = network.backfill(&machine, FAST);
@@ -273,7 +273,7 @@ fn what_the_cluster_has_pruned_is_not_missed() {
     let wanted: Vec<u64> = segments.into_keys().skip(7).collect();
     assert_eq!(kept, wanted);
 
-    // One that fell behind before holds what is older, and a hole after it.
+    // A node that fell behind before the pruning has older segments, followed by a gap.
     let machine = Machine::new();
     let early = log.0.len() / 8;
     runtime().block_on(async {
@@ -288,7 +288,7 @@ fn what_the_cluster_has_pruned_is_not_missed() {
     assert_eq!(kept, wanted);
 }
 
-/// What a peer makes of the answer to a read of a segment's bytes.
+/// How a lying peer alters the bytes of a segment that it returns.
 type Lie = fn(&Machine, u64, Vec<u8>) -> Vec<u8>;
 
 fn liar(machine: &Machine, lie: Lie) -> Peer {
@@ -332,7 +332,7 @@ const LIES: [(&str, Lie); 9] = [
     ("reordered", |_, _, bytes| {
         let mut frames = whole_frames(&bytes);
         frames.reverse();
-        // One frame alone is in order.
+        // Reversing a single frame changes nothing, so duplicate it.
         if frames.len() == 1 {
             frames.push(frames[0].clone());
         }
@@ -391,7 +391,7 @@ fn a_peer_that_lies_puts_nothing_into_the_book() {
             install(&backfill, &machine.engine, log.head(count))
                 .await
                 .unwrap();
-            // The liar alone does not get any further.
+            // With only the lying peer, backfill makes no progress.
             let alone = alone.backfill(&machine, FAST);
             let reach = fill(&alone).await.unwrap();
             assert!(!reach.whole, "{name}");
@@ -418,7 +418,7 @@ fn a_restart_goes_on_at_the_segment_that_it_was_at() {
             let head = log.head(count);
             match engine.applied().map_err(FetchError::Engine)? {
                 None => install(&backfill, engine, head).await?,
-                // As a start does.
+                // Adopt the staged segment, as startup does.
                 Some(_) => engine.adopt_head().map_err(FetchError::Engine)?,
             }
             fill(&backfill).await.map_err(FetchError::Engine)
@@ -542,8 +542,8 @@ fn two_peers_with_holes_fill_one_book_and_nobody_is_blamed() {
     let log = Log::new(8, 30);
     let source = log.whole();
     let segments = source.disk.segments();
-    // Each lacks every fourth segment, another one. What is below a hole may be a part, so it is
-    // not offered.
+    // Each peer lacks every fourth segment, at different offsets. A segment just below a gap may be
+    // incomplete, so it is not offered.
     let holed = |lacks: usize| {
         let machine = Machine::new();
         machine.disk.edit_segments(|held| {
@@ -572,7 +572,7 @@ fn two_peers_with_holes_fill_one_book_and_nobody_is_blamed() {
         assert!(begin.elapsed() < limits::RETRY_PAUSE);
     });
     assert!(machine.disk.segments() == segments);
-    // Nothing was read twice: what a peer has not is not asked of it.
+    // Nothing was read twice: a peer is not asked for segments that it lacks.
     let (order, _) = network.read();
     assert_eq!(order.len(), segments.len());
 }
@@ -596,7 +596,7 @@ fn closed_segments_come_no_faster_than_the_bound() {
     let open = source.disk.segments().last_key_value().unwrap().1.len();
     let closed = u64::try_from(bytes - open).unwrap();
     let expected = Duration::from_micros(closed * 1_000_000 / rate);
-    // The last segment's time is not waited for.
+    // There is no pause after the last segment.
     let longest = source.disk.segments().values().map(Vec::len).max().unwrap();
     let slack = Duration::from_micros(longest as u64 * 1_000_000 / rate);
     assert!(taken + slack >= expected, "{taken:?} {expected:?}");

@@ -1,4 +1,4 @@
-//! Cosigning by 1, 3 and 5 nodes: who signs what, who keeps what, and what nobody ever signs.
+//! Tests cosigning with 1, 3 and 5 nodes: what is signed, what is stored, and what is never signed.
 #![expect(
     clippy::indexing_slicing,
     clippy::unwrap_used,
@@ -52,7 +52,7 @@ async fn a_lone_voter_signs_and_cosigns_by_itself() {
     world.kept(1, 5).await;
     let notes = world.notes(1);
     let note = Note::parse(notes[&5].as_bytes()).unwrap();
-    // For an auditor who asks for no node, and for one who asks for this one.
+    // Valid both for an auditor who requires no cosignature, and for one who requires this node's.
     let single = single_signer_text(&log_key().verifier());
     let single = Trust::parse(single.as_bytes()).unwrap();
     assert_eq!(single.open(&note), Ok(checkpoint(5, root(5))));
@@ -77,7 +77,7 @@ async fn every_member_keeps_the_note_of_a_majority() {
         for node in 1..=voters + 1 {
             assert_eq!(world.notes(node), notes, "node {node}");
         }
-        // The log's signature first, then those of a majority, the leader's among them.
+        // The audit log's signature comes first, then those of a majority that includes the leader.
         let names: Vec<&str> = notes[&12]
             .lines()
             .filter_map(|line| line.strip_prefix("— "))
@@ -130,7 +130,7 @@ async fn the_last_size_of_a_quiet_cluster_gets_its_note_when_voters_are_back() {
     tokio::time::sleep(DONE_WITHIN).await;
     world.down([3]);
     world.kept(2, 5).await;
-    // It is done: nothing is asked any more.
+    // Once the checkpoint is signed, no more requests are sent.
     let sent = world.sent().len();
     tokio::time::sleep(DONE_WITHIN).await;
     assert_eq!(world.sent().len(), sent);
@@ -152,14 +152,14 @@ async fn a_node_with_another_root_signs_no_more_and_the_others_go_on() {
         own: wrong_root(9),
         other: root(9),
         node: 1,
-        // One node's word would not do: a majority's stands under it.
+        // One node's claim would not suffice: the evidence is cosigned by a majority.
         note: world.notes(2).get(&9).cloned(),
     };
     assert_eq!(world.told(3), std::slice::from_ref(&divergence));
     assert_eq!(world.disks[&3].look().divergence, Some(divergence));
     assert!(world.told(1).is_empty() && world.told(2).is_empty());
 
-    // Not even what it would agree with, and not after a restart.
+    // It signs nothing more, even if the roots match, and even after a restart.
     for restarted in [false, true] {
         if restarted {
             world.crash(3);
@@ -195,7 +195,7 @@ async fn a_leader_that_the_majority_contradicts_signs_no_more_and_the_others_go_
     world.seal(1, 6, root(6));
     tokio::time::sleep(DONE_WITHIN).await;
     assert_eq!(world.disks[&1].look().promises, [(5, wrong_root(5))]);
-    // The next leader finds its majority, and the second one that is wrong learns of it.
+    // The next leader gets a majority, and the second diverged node then detects its divergence.
     world.lead([3]);
     for node in 2..=5 {
         world.seal(node, 6, if node == 2 { wrong_root(6) } else { root(6) });
@@ -269,7 +269,7 @@ async fn a_node_that_lags_signs_when_its_book_gets_there() {
     assert_eq!(kind(&answer), SIGNED);
     world.kept(2, 5).await;
 
-    // Not for ever, and a size that it passed over is not one that it can vouch for.
+    // The wait is limited, and the node cannot cosign a size at which it did not seal.
     let asked = tokio::time::Instant::now();
     let answer = world.answer(1, 2, message(COSIGN, &signed_note(9)));
     assert_eq!(kind(&answer.await), BEHIND);
@@ -284,7 +284,7 @@ async fn a_node_that_lags_signs_when_its_book_gets_there() {
     world.check();
 }
 
-/// Its state was made by another, so its word is worth nothing before the others have given theirs.
+/// Its state came from another node, so it cosigns only after a majority has confirmed its root.
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_hole_cosigns_once_a_note_that_counts_agrees_with_it() {
     let mut world = World::new(3, 22);
@@ -331,7 +331,7 @@ async fn a_note_that_comes_early_is_kept_once_the_book_gets_there() {
     world.seal(3, 5, root(5));
     world.kept(3, 5).await;
 
-    // Only so many wait; the oldest makes room.
+    // The queue of early checkpoints is bounded, and drops the oldest.
     for size in [20, 21, 22, 23, 24] {
         let answer = world.answer(1, 3, message(KEEP, &cosigned_note(size, [1, 2])));
         assert_eq!(kind(&answer.await), LATER);
@@ -341,7 +341,7 @@ async fn a_note_that_comes_early_is_kept_once_the_book_gets_there() {
     assert_eq!(world.notes(3).keys().collect::<Vec<_>>(), [&5]);
     world.seal(3, 21, root(21));
     world.kept(3, 21).await;
-    // One that did not count is looked at then, and not kept.
+    // An early checkpoint without a majority is checked at that size, and not stored.
     let answer = world.answer(1, 3, message(KEEP, &cosigned_note(30, [1])));
     assert_eq!(kind(&answer.await), LATER);
     world.seal(3, 30, root(30));
@@ -357,20 +357,20 @@ async fn after_a_restart_the_notebook_alone_holds_the_promise() {
     world.kept(2, 20).await;
     world.kept(3, 20).await;
     for node in [2, 3] {
-        // The leader may have had its majority before it heard of this one.
+        // The leader may have reached its majority without this node.
         let answer = world.answer(1, node, message(COSIGN, &signed_note(20)));
         assert_eq!(kind(&answer.await), SIGNED);
         world.crash(node);
         world.start(node);
     }
-    // The log replays: an older size comes again, and then the same.
+    // The replay offers an older size again, and then the promised size.
     world.seal(2, 10, root(10));
     let answer = world.answer(1, 2, message(COSIGN, &signed_note(10))).await;
     assert_eq!(kind(&answer), PASSED);
     world.seal(2, 20, root(20));
     let answer = world.answer(1, 2, message(COSIGN, &signed_note(20))).await;
     assert_eq!(kind(&answer), SIGNED);
-    // The other's disk gives another book back.
+    // The other node's replay produces a different audit log.
     world.seal(3, 20, wrong_root(20));
     let note = log_key().sign(&checkpoint(20, wrong_root(20)));
     let answer = world.answer(1, 3, message(COSIGN, &note)).await;
@@ -394,7 +394,7 @@ async fn a_restarted_leader_signs_nothing_that_it_has_promised_past() {
     tokio::time::sleep(DONE_WITHIN).await;
     assert_eq!(world.disks[&1].look().promises, disk);
     assert!(world.notes(1).is_empty());
-    // The note that a crash lost is made again.
+    // The checkpoint that the crash lost is signed again.
     world.seal_all(20);
     world.kept(1, 20).await;
     world.check();
@@ -419,7 +419,7 @@ async fn old_questions_and_notes_again_change_nothing() {
         let expected = match (old.message.starts_with(&COSIGN), size) {
             (false, _) => KEPT,
             (true, 5) => PASSED,
-            // The same size and root may be signed as often as somebody asks.
+            // The same size and root may be signed any number of times.
             (true, _) => SIGNED,
         };
         assert_eq!(kind(&answer), expected, "{note}");
@@ -474,7 +474,7 @@ async fn what_is_forged_is_refused_and_not_kept() {
     }
     assert!(world.notes(2).is_empty());
     assert!(world.disks[&2].look().promises.is_empty());
-    // What counts is kept, whoever brings it.
+    // A checkpoint with a majority is stored, whichever node sends it.
     let note = message(KEEP, &cosigned_note(5, [1, 3]));
     let answer = world.nodes[&2].cosigner.answer(1, &note).await;
     assert_eq!(kind(&answer), KEPT);
@@ -487,13 +487,13 @@ async fn a_leader_change_midway_forks_nothing() {
     world.network(400, 0);
     world.seal_all(5);
     tokio::time::sleep(Duration::from_millis(300)).await;
-    // The leader is gone with its round half way, and the next one seals a larger size.
+    // The leader crashes in the middle of its round, and the next leader seals a larger size.
     world.crash(1);
     world.lead([2]);
     world.seal_all(8);
     world.kept(2, 8).await;
     world.kept(3, 8).await;
-    // The old one comes back, believes that it leads still, and does harm to nobody.
+    // The old leader returns and still believes that it leads, which does no harm.
     world.start(1);
     world.lead([1, 2]);
     world.seal(1, 5, root(5));
@@ -544,7 +544,7 @@ async fn while_a_round_runs_only_the_newest_size_waits() {
 #[tokio::test(start_paused = true)]
 async fn a_note_from_another_leader_ends_the_round_and_the_newer_size_goes_next() {
     let world = World::new(3, 21);
-    // The others' books have reached neither, so the round waits for them.
+    // The other nodes have reached neither size, so the round waits for them.
     world.seal(1, 5, root(5));
     tokio::time::sleep(Duration::from_millis(100)).await;
     world.seal(1, 9, root(9));
@@ -583,7 +583,7 @@ async fn a_notebook_that_fails_ends_all_signing() {
     assert!(matches!(ended, Err(CosignError::Notebook(_))), "{ended:?}");
     let answer = world.answer(1, 2, message(COSIGN, &signed_note(5))).await;
     assert_eq!(kind(&answer), STOPPED);
-    // The others are two of three.
+    // The other two nodes are still a majority.
     world.kept(3, 5).await;
     world.check();
 }
@@ -601,16 +601,17 @@ async fn it_ends_with_the_feed_of_sealed_sizes() {
     assert!(node.ended().await.is_ok());
 }
 
-/// What a node's book is like, in a schedule.
+/// The model of a node's audit log in a schedule.
 #[derive(Clone, Copy, Debug, Default)]
 struct Book {
-    /// Sizes of the cluster's that it has sealed.
+    /// How many of the cluster's sizes it has sealed.
     sealed: usize,
-    /// The first size from which on it has other roots.
+    /// The first size at which its roots are wrong.
     wrong_from: Option<u64>,
 }
 
-/// One seed's schedule. Whether books may be wrong says whether all must be well at its end.
+/// Runs one seed's schedule. With `wrong`, audit logs may diverge; otherwise the cluster must
+/// recover in the end.
 async fn schedule(seed: u64, wrong: bool) {
     let mut chance = Chance(seed);
     let voters = if chance.one_in(2) { 3 } else { 5 };
@@ -627,7 +628,7 @@ async fn schedule(seed: u64, wrong: bool) {
         match chance.below(10) {
             0 | 1 => sizes.push(sizes[sizes.len() - 1] + 1 + chance.below(5)),
             2..=5 => {
-                // The node's book moves on, or jumps; a seal in between is not seen.
+                // The node's audit log advances, and may skip intermediate seals.
                 let left = sizes.len() - book.sealed;
                 book.sealed += usize::try_from(chance.below(1 + left as u64)).unwrap();
                 seal(&world, node, book, &sizes);
@@ -637,7 +638,7 @@ async fn schedule(seed: u64, wrong: bool) {
             8 => {
                 world.crash(node);
                 world.start(node);
-                // What is replayed may begin earlier, and may be another book.
+                // The replay may start earlier, and may produce a different audit log.
                 book.sealed -= usize::try_from(chance.below(1 + book.sealed as u64)).unwrap();
                 if wrong {
                     let from = sizes[usize::try_from(chance.below(sizes.len() as u64)).unwrap()];
@@ -659,7 +660,7 @@ async fn schedule(seed: u64, wrong: bool) {
         world.check();
     }
     if !wrong {
-        // All faults gone: it heals.
+        // End all faults; the cluster must recover.
         world.network(20, 0);
         world.down([]);
         world.lead([1 + chance.below(voters)]);

@@ -1,5 +1,5 @@
-//! Three nodes that cosign. One whose state was changed behind its back is found out at the next
-//! checkpoint and stops, whether it leads or not; the others go on.
+//! Tests three cosigning nodes. A node whose state was tampered with is detected at the next
+//! checkpoint and stops, whether or not it is the leader. The others continue.
 #![expect(
     clippy::indexing_slicing,
     clippy::panic,
@@ -60,7 +60,7 @@ fn peer(node: u32) -> Peer {
 }
 
 impl Nodes {
-    /// Three voters of a cluster that keeps digests.
+    /// Three voters at a cluster version with state digests.
     async fn three() -> Self {
         let mut nodes = Self::default();
         nodes.start(1).await;
@@ -145,8 +145,8 @@ impl Nodes {
         run.await.unwrap();
     }
 
-    /// Stops the node, takes from its state which batches it has seen, and starts it again. No
-    /// record says anything of that.
+    /// Stops the node, deletes its batch deduplication rows, and restarts it. No audit record shows
+    /// this change.
     async fn harm(&mut self, node: u32) {
         self.stop(node).await;
         let memory = Memory::open(&self.disks[&node].0).unwrap();
@@ -189,7 +189,7 @@ impl Nodes {
         }
     }
 
-    /// Something new from `node`, and a seal. Its size.
+    /// Commits a new record and a seal through `node`, and returns the sealed size.
     async fn seal(&self, node: u32) -> u64 {
         let actor = "test".into();
         self.commit(node, &Command::ClockAccept { actor }).await;
@@ -205,7 +205,7 @@ impl Nodes {
         }
     }
 
-    /// How often each node has found that it differs.
+    /// How many divergences each node has reported.
     fn told(&self) -> Vec<(u32, usize)> {
         let told = self.nodes.iter();
         told.map(|(id, node)| (*id, node.told.lock().unwrap().len()))
@@ -243,7 +243,7 @@ fn a_follower_whose_state_is_another_stops_and_no_other() {
         nodes.kept(1, size).await;
         nodes.kept(2, size).await;
         assert_eq!(nodes.told(), [(1, 0), (2, 0), (3, 1)]);
-        // With the two that are left it goes on.
+        // The cluster continues with the remaining two nodes.
         nodes.stop(3).await;
         let size = nodes.seal(2).await;
         nodes.kept(1, size).await;

@@ -1,5 +1,5 @@
-//! Nodes that join when the log of the first has long been purged: a snapshot, the open segment's
-//! beginning, and then the whole book, byte for byte.
+//! Tests nodes that join after the Raft log has been purged. They get a snapshot, the open segment,
+//! and then the whole audit log, byte for byte.
 #![expect(
     clippy::disallowed_methods,
     clippy::indexing_slicing,
@@ -40,7 +40,7 @@ struct Nodes {
     failed: Arc<Notify>,
 }
 
-/// Half an hour an entry: segments last three entries.
+/// The clock advances 25 minutes per entry, so a segment lasts three entries.
 const TICK_US: u64 = 1_500_000_000;
 
 fn peer(node: u32) -> Peer {
@@ -52,7 +52,7 @@ fn peer(node: u32) -> Peer {
 }
 
 impl Nodes {
-    /// A node with a book of many segments and the end of a log.
+    /// One node with many audit log segments and a mostly purged Raft log.
     async fn one() -> Self {
         Self::default().found().await
     }
@@ -127,7 +127,7 @@ impl Nodes {
         async move { leader.change(MemberChange::AddLearner { node, peer }).await }
     }
 
-    /// A vote is for a node that has the state.
+    /// Promotes a node once it has caught up.
     async fn promote(&self, node: u32) {
         self.caught_up(node).await;
         let promote = MemberChange::Promote { node: node.into() };
@@ -175,14 +175,14 @@ fn a_node_that_joins_late_gets_state_and_book() {
         for node in [2, 3] {
             nodes.start(node).await;
             nodes.learn(node).await.unwrap();
-            // It goes on while the book is fetched.
+            // The cluster keeps committing during the backfill.
             nodes.work(1, 10).await;
             nodes.promote(node).await;
             nodes.work(node, 3).await;
             nodes.whole(node).await;
         }
         nodes.agree().await;
-        // What a node was given it gives: the first is gone when the fourth comes.
+        // Backfilled nodes serve their segments in turn: node 1 stops while node 4 joins.
         nodes
             .at(1)
             .change(MemberChange::Transfer { node: 2 })
@@ -203,8 +203,8 @@ fn a_node_that_joins_late_gets_state_and_book() {
     });
 }
 
-/// A state of several pieces. The node is cut off in the middle, again and again: what has come is
-/// not sent again, and what happens meanwhile comes by the log.
+/// The state has several chunks, and the node is repeatedly cut off during the transfer. Received
+/// chunks are not sent again, and entries committed meanwhile arrive through the Raft log.
 #[test]
 fn a_snapshot_whose_transfer_breaks_off_goes_on() {
     on_time(async {
@@ -262,7 +262,7 @@ fn a_node_that_was_away_gets_what_it_lacks() {
     });
 }
 
-/// The joining node's disk fails at a step of its first life, and it starts again.
+/// The joining node's disk fails at each step of its first run in turn, and the node restarts.
 #[test]
 fn a_node_that_dies_while_it_joins_goes_on_where_it_was() {
     let mut died = 0;
@@ -280,7 +280,7 @@ fn a_node_that_dies_while_it_joins_goes_on_where_it_was() {
                 () = async { nodes.caught_up(2).await; nodes.whole(2).await } => {}
             }
             let died = disk.is_dead();
-            // A step that it did not get to is not for what comes after.
+            // Cancel the fault if its step was not reached.
             disk.mend();
             if died {
                 nodes.stop(2).await;

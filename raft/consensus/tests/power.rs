@@ -1,5 +1,5 @@
-//! The machine stops at every single write of a workload, and each time comes back with all that
-//! anybody was told.
+//! Crashes a node at every write of a workload, and checks that it recovers everything that it
+//! acknowledged.
 #![expect(
     clippy::indexing_slicing,
     clippy::panic,
@@ -16,7 +16,7 @@ use tollbook_storage::Crash;
 
 use self::common::{Exercised, Machine, Outcome};
 
-/// Each step of a short life, process death and power loss alike.
+/// Tries each step of a short run, with both a process crash and a power loss.
 #[test]
 fn nothing_acknowledged_is_lost_whichever_write_is_the_last() {
     let steps = Machine::new().steps_of_a_life();
@@ -28,7 +28,7 @@ fn nothing_acknowledged_is_lost_whichever_write_is_the_last() {
             let mut machine = Machine::new();
             let first = machine.live_until(step);
             machine.crash(crash);
-            // The second life replays, compares, goes on, and ends in order.
+            // The second run replays, compares frames, continues, and shuts down gracefully.
             let second = machine.live();
             assert_eq!(
                 second,
@@ -72,8 +72,8 @@ proptest! {
     }
 }
 
-/// More than the queue holds, before the node could take any: the rest is refused by name, and
-/// what was taken is committed, each once.
+/// Submits more commands than the queue holds before the node can take any. The excess fails with
+/// `QueueFull`, and each accepted command is committed once.
 #[test]
 fn a_full_queue_refuses_and_serves_what_it_took() {
     let mut machine = Machine::new();

@@ -1,5 +1,5 @@
-//! On `RocksDB` and real files: a child process is killed again and again, and what it said was
-//! committed is there each time.
+//! Tests on `RocksDB` and real files: a child process is killed repeatedly, and every commit that
+//! it reported must survive.
 #![expect(
     clippy::indexing_slicing,
     clippy::panic,
@@ -28,7 +28,7 @@ const CHILD: &str = "TOLLBOOK_TEST_CHILD";
 /// Set for a child that stores its Raft log in files, and rotates and purges it all the time.
 const ROTATES: &str = "TOLLBOOK_TEST_ROTATES";
 
-/// Until it runs its own program, a child has all files of this process open, and their locks.
+/// Until it calls `exec`, a child shares all open files of this process, and their locks.
 static CHILDREN: Mutex<()> = Mutex::new(());
 
 fn no_child_begins() -> MutexGuard<'static, ()> {
@@ -125,7 +125,7 @@ fn records(directory: &Path) -> Vec<String> {
     records
 }
 
-/// Not a test of its own: what the killed process does. It says what was committed, line by line.
+/// Not a real test: the body of the child process. It prints a line for each commit.
 #[test]
 fn child_commits_until_it_is_killed() {
     let Some(directory) = std::env::var_os(CHILD) else {
@@ -171,7 +171,7 @@ fn kills_during_rotations_and_purges_lose_nothing() {
 fn kill_repeatedly(rotates: bool) {
     let directory = tempfile::tempdir().unwrap();
     let mut said = BTreeMap::new();
-    // Each line count ends a child at another place between flushes, purges and syncs.
+    // Each line count kills the child at a different point between flushes, purges and syncs.
     for lines in [1, 9, 500, 2000, 2600, 77] {
         let mut child = spawn_child(directory.path(), rotates);
         let output = BufReader::new(child.stdout.take().unwrap()).lines();
@@ -186,7 +186,7 @@ fn kill_repeatedly(rotates: bool) {
         committed.by_ref().take(lines).for_each(&mut keep);
         child.kill().unwrap();
         child.wait().unwrap();
-        // What was still in the pipe was said as well; the last line may be cut short.
+        // Lines still in the pipe count too, except the last, which may be truncated.
         let mut left: Vec<_> = committed.collect();
         left.pop();
         left.into_iter().for_each(&mut keep);
@@ -217,7 +217,7 @@ fn a_node_that_was_shut_down_releases_its_directory_and_goes_on() {
             let cluster = open(directory.path(), boot).await;
             let refused = Rocks::open(&paths(directory.path())).unwrap_err();
             assert!(matches!(refused, EngineError::InUse { .. }));
-            // Each start but the first has a leader of its own on record.
+            // Each start except the first adds a record of the new leader.
             assert_eq!(record(&cluster, "x").await, 2 * boot - 1);
             let replayed = cluster.stats();
             assert_eq!(

@@ -33,7 +33,7 @@ fn another_log_s_book_under_a_flushed_state_is_refused() {
 
 #[test]
 fn a_frame_that_the_replay_makes_otherwise_is_refused() {
-    // So early that no state is flushed: the replay makes every frame again.
+    // Crash before the first flush, so that the replay recreates every frame.
     let step = 20;
     let mut machine = Machine::new();
     assert_eq!(machine.live_until(step), Outcome::Died);
@@ -95,11 +95,12 @@ fn a_log_of_other_records_than_were_signed_is_refused() {
         panic!("{refused:?}")
     };
     assert_eq!(refused, size);
-    // What it did sign, it starts with.
+    // The node starts with the root that it really signed.
     assert_eq!(machine.live(), Outcome::Orderly);
 }
 
-/// With its log gone a node would begin anew under its old number, or vote for what it forgot.
+/// Without its log, a node would start over under its old ID, or vote without its acknowledged
+/// entries.
 #[test]
 fn a_disk_that_lost_its_log_is_refused() {
     let mut machine = Machine::new();
@@ -116,7 +117,7 @@ fn a_disk_that_lost_its_log_is_refused() {
     assert_eq!(size, signed.size);
 }
 
-/// A bug of ours while an entry is applied: the program is told, and nobody waits for ever.
+/// A panic while applying an entry calls the failure hook, and leaves no caller waiting.
 #[test]
 fn a_panic_in_apply_ends_the_node_and_lets_all_go() {
     let told = Arc::new(Mutex::new(Vec::new()));
@@ -145,6 +146,6 @@ fn a_panic_in_apply_ends_the_node_and_lets_all_go() {
         node.await.unwrap();
         assert_eq!(cluster.commit(&genesis).await, Err(CommitError::Stopping));
     });
-    // Blank and membership before it: the genesis is the first entry with a frame.
+    // Entries 0 and 1 are the membership and a blank, so the genesis is the first with a frame.
     assert_eq!(*told.lock().unwrap(), ["cannot apply Raft entry 2"]);
 }

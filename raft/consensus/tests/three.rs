@@ -1,4 +1,4 @@
-//! Three nodes on twins for disks, joined by a network that delivers all, and can be cut.
+//! Tests three nodes on simulated disks, with a lossless network that can be partitioned.
 #![expect(
     clippy::indexing_slicing,
     clippy::unwrap_used,
@@ -34,7 +34,7 @@ struct Nodes {
     nodes: BTreeMap<u32, (Cluster, JoinHandle<()>)>,
     disks: BTreeMap<u32, Disk>,
     starts: u64,
-    /// Microseconds by which nodes' clocks are ahead; they stand still.
+    /// How far each node's clock is ahead, in microseconds. The clocks do not advance.
     ahead: BTreeMap<u32, Arc<AtomicU64>>,
     failures: Arc<Mutex<Vec<String>>>,
 }
@@ -48,7 +48,7 @@ fn peer(node: u32) -> Peer {
 }
 
 impl Nodes {
-    /// Node 1 begins, 2 and 3 join and are promoted.
+    /// Node 1 bootstraps the cluster; nodes 2 and 3 join and are promoted.
     async fn three() -> Self {
         let mut nodes = Self {
             wires: Wires::default(),
@@ -73,7 +73,7 @@ impl Nodes {
                 node: node.into(),
                 peer: peer(node),
             };
-            // The node that is asked does not lead, but for the first time.
+            // For node 3, this request goes to a follower, which forwards it.
             nodes.at(node - 1).change(learner).await.unwrap();
             let promote = MemberChange::Promote { node: node.into() };
             nodes.at(1).change(promote).await.unwrap();
@@ -211,7 +211,7 @@ fn a_leader_that_is_cut_off_commits_nothing_and_the_others_go_on() {
     });
 }
 
-/// A killed machine refuses nothing: what was on its way to it just gets no answer.
+/// A killed machine rejects nothing: in-flight requests simply get no response.
 #[test]
 fn a_batch_that_a_dead_leader_has_goes_to_the_next_one_at_once() {
     on_time(async {
@@ -225,7 +225,7 @@ fn a_batch_that_a_dead_leader_has_goes_to_the_next_one_at_once() {
             matches!(result, Ok(CommandResult::Recorded { .. })),
             "{result:?}"
         );
-        // An election, and not the five seconds that a forwarded batch may take.
+        // This takes one election, not the five-second timeout of a forwarded batch.
         let took = begin.elapsed();
         assert!(took < Duration::from_secs(2), "{took:?}");
         nodes.wires.dead.lock().unwrap().clear();
@@ -248,7 +248,7 @@ fn leadership_is_handed_over_and_members_come_and_go() {
         nodes.at(old).change(remove).await.unwrap();
         nodes.stop(gone).await;
         nodes.at(old).commit(&command("two")).await.unwrap();
-        // With one of two gone the other could not go on.
+        // With one of two voters down, there is no quorum for the removal.
         nodes.stop(old).await;
         let refused = nodes
             .at(next)
@@ -283,7 +283,7 @@ fn a_node_goes_no_further_than_its_program_knows() {
         let failures = nodes.failures.lock().unwrap().clone();
         let newer = |told: &String| told.ends_with("needs a newer version of Tollbook");
         assert!(failures.iter().all(newer), "{failures:?}");
-        // Nothing of it was written, so the newer program goes on from here.
+        // Nothing of the new version was written, so a newer binary can continue from here.
         for disk in nodes.disks.values() {
             let memory = Memory::open(disk).unwrap();
             assert_eq!(memory.meta(MetaKey::Format).unwrap(), None);
@@ -298,7 +298,7 @@ fn a_leader_whose_clock_is_far_ahead_stamps_nothing_and_hands_over() {
         let old = nodes.leader(&[1, 2, 3]).await;
         let others: Vec<u32> = [1, 2, 3].into_iter().filter(|node| *node != old).collect();
         nodes.ahead[&old].store(600_000_000, Ordering::Relaxed);
-        // How far it is ahead, it learns from the others' next messages.
+        // The leader learns its clock offset from the other nodes' next messages.
         tokio::time::sleep(Duration::from_secs(1)).await;
         nodes.at(old).commit(&command("ahead")).await.unwrap();
         let next = nodes.leader(&others).await;
@@ -340,8 +340,8 @@ fn a_directory_that_started_more_often_elsewhere_is_not_listened_to() {
     });
 }
 
-/// Two of three are given up. What the third had acknowledged is there, and when the others turn
-/// out to live after all, they change nothing at it.
+/// Two of three nodes are abandoned. The survivor retains everything that it acknowledged, and the
+/// others cannot affect it when they come back.
 #[test]
 fn a_survivor_goes_on_with_all_that_it_has_and_hears_nobody_it_gave_up() {
     on_time(async {
@@ -365,7 +365,7 @@ fn a_survivor_goes_on_with_all_that_it_has_and_hears_nobody_it_gave_up() {
         let disk = nodes.disks[&survivor].clone();
         disk.crash(Crash::Power { seed: 1 });
         for _ in 0..2 {
-            // Done again, as after a crash before the recovery was recorded.
+            // Repeat it, as after a crash before the recovery was recorded.
             let memory = Memory::open(&disk).unwrap();
             let found = Survivor::of(&memory, survivor).unwrap();
             assert!(found.others.len() == 2 || found.others.is_empty());

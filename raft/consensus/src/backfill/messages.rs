@@ -17,10 +17,11 @@ const PAYLOADS: u8 = 3;
 const EXPIRED: u8 = 4;
 const REFUSED: u8 = 0;
 
-/// A question about segments.
+/// A request for audit log segments or payloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SegmentsRequest {
-    /// The whole segments below a record index, newest first, as many as go into one answer.
+    /// Lists the complete segments below a record index, newest first, as many as fit in one
+    /// response.
     List { below: u64 },
     /// Bytes of a segment.
     Read {
@@ -35,12 +36,12 @@ pub(crate) enum SegmentsRequest {
     Expired,
 }
 
-/// A whole segment of a peer, as it says.
+/// A complete segment, as reported by a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ListedSegment {
     /// Index of its first record.
     pub(crate) segment: u64,
-    /// Index of the first record of the next.
+    /// Index of the first record of the next segment.
     pub(crate) next: u64,
     pub(crate) bytes: u64,
 }
@@ -49,7 +50,7 @@ pub(crate) struct ListedSegment {
 pub(crate) enum SegmentsAnswer {
     Bytes(Bytes),
     List(Vec<ListedSegment>),
-    /// The question cannot be read, or the answer cannot be had.
+    /// The request is malformed, or the data cannot be read.
     Refused,
 }
 
@@ -152,15 +153,15 @@ impl SegmentsAnswer {
     }
 }
 
-/// The kind, of a message of this version.
+/// Reads the header and returns the message kind. `None` if the version is not supported.
 fn head(bytes: &mut &[u8]) -> Option<u8> {
     let version = bytes.try_get_u8().ok()?;
     let kind = bytes.try_get_u8().ok()?;
     (version == VERSION).then_some(kind)
 }
 
-/// Answers a peer's question from this node's book. Blocks where the engine does: a read of at
-/// most [`READ_BYTES_LIMIT`] bytes.
+/// Answers a peer's request from this node's audit log. May block on a read of at most
+/// [`READ_BYTES_LIMIT`] bytes.
 pub fn answer<E: Engine>(engine: &E, message: &[u8]) -> Bytes {
     let answer = match SegmentsRequest::decode(message) {
         Some(SegmentsRequest::List { below }) => SegmentsAnswer::List(list(engine, below)),
@@ -169,7 +170,7 @@ pub fn answer<E: Engine>(engine: &E, message: &[u8]) -> Bytes {
             offset,
             length,
         }) => read(engine, segment, offset, length).unwrap_or_else(|error| {
-            // Reading harms nothing, so the node goes on.
+            // A failed read corrupts nothing, so the node keeps running.
             tracing::error!(
                 segment,
                 offset,

@@ -35,49 +35,49 @@ pub(crate) use self::messages::expired_before;
 use self::messages::{ListedSegment, SegmentsAnswer, SegmentsRequest};
 pub(crate) use self::sources::BackfillPeers;
 
-/// Named limits of this module.
+/// Backfill limits.
 pub mod limits {
     use std::time::Duration;
 
-    /// Bytes of a segment in one message. Who answers reads them on the thread that commits go
-    /// through: a tenth of a millisecond from memory, one or two from a disk.
+    /// Segment bytes per message. The peer reads them on its consensus thread, which takes about
+    /// 0.1 ms from memory and 1 to 2 ms from disk.
     pub const READ_BYTES_LIMIT: u32 = 256 << 10;
-    /// Segments named in one message.
+    /// Segments listed per message.
     pub const LIST_ENTRIES_LIMIT: u32 = 4096;
-    /// Messages with segments' names that are read of one peer at a time: a petabyte of them, and
-    /// a hundred megabytes of names.
+    /// List responses read from one peer per round. This covers a petabyte of segments, with about
+    /// 100 MB of list entries.
     pub const LISTS_LIMIT: u32 = 1024;
-    /// Bytes of closed segments that are fetched in a second, at most: half of what a gigabit link
-    /// carries. Where they take long, less, so that half of the time is left to others.
+    /// Maximum rate for fetching closed segments: half of a gigabit link. If requests are slow, the
+    /// rate drops so that backfill is idle half of the time.
     pub const BYTES_PER_SECOND: u64 = 64 << 20;
-    /// How long nobody is asked when nobody had what is missing.
+    /// Delay before the next attempt when no peer had the missing segments.
     pub const RETRY_PAUSE: Duration = Duration::from_secs(5);
-    /// How long one peer is waited for.
+    /// Timeout of one request to a peer.
     pub const ANSWER_WAIT: Duration = Duration::from_secs(10);
 }
 
-/// Sends a message of this module to a node, whose [`answer`] to it comes back; none when the node
-/// cannot be reached.
+/// Sends a backfill request to a node and returns its [`answer`], or `None` if the node is
+/// unreachable.
 pub type Fetch = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;
 
-/// Whom to ask, in that order: who leads comes last, since it has the most to do.
+/// Returns the nodes to ask, in order. The leader comes last, because it is the busiest.
 pub type BackfillSources = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 
-/// Index of the first record that the cluster keeps: nobody misses what is below.
+/// Returns the index of the first record that the cluster retains. Earlier records are not fetched.
 pub type Floor = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// How far down the book reaches.
+/// How much of the audit log this node has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reach {
-    /// All of it is here, checked against the head.
+    /// The audit log is complete, and verified against the head.
     pub whole: bool,
-    /// Index of the first record from which on nothing is missing.
+    /// No record from this index on is missing.
     pub from: u64,
-    /// What must still come, as far as a peer has said; none before one has.
+    /// Bytes still to fetch, according to a peer's list. `None` until a peer has sent one.
     pub bytes_missing: Option<u64>,
 }
 
-/// Fills the holes of an engine's book.
+/// Fills the gaps in an engine's audit log.
 pub struct Backfill<E> {
     engine: Arc<E>,
     fetch: Fetch,
@@ -86,7 +86,7 @@ pub struct Backfill<E> {
     pruned: Floor,
     reach: watch::Sender<Reach>,
     wake: Notify,
-    /// One head at a time.
+    /// Serializes calls of `fetch_head`.
     heads: Mutex<()>,
 }
 
@@ -98,13 +98,13 @@ impl<E: Engine> std::fmt::Debug for Backfill<E> {
     }
 }
 
-/// Why a peer's segment did not come.
+/// Why a segment could not be fetched.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    /// The storage failed, or this node holds another frame than the cluster. It must stop.
+    /// Storage failed, or a local frame differs from the cluster's. The node must stop.
     #[error(transparent)]
     Engine(EngineError),
-    /// Nobody who was asked has it.
+    /// No peer has a matching segment.
     #[error("no member has a copy of audit log segment {segment} that matches the snapshot")]
     Nobody {
         /// Index of its first record.
@@ -112,20 +112,20 @@ pub enum FetchError {
     },
 }
 
-/// A node's segments, by the first record of the next.
+/// A peer's segments, keyed by the first record index of the following segment.
 type SegmentList = BTreeMap<u64, ListedSegment>;
 
-/// What came of asking everyone once.
+/// The result of asking every peer once.
 enum Filled {
     Nothing,
     Some,
     Whole,
 }
 
-/// Why one peer was of no use.
+/// Why fetching from one peer failed.
 enum BackfillTrouble {
     Engine(EngineError),
-    /// No answer, or one that cannot be read.
+    /// The peer sent no usable response.
     Silent,
     Unfit(Unfit),
 }
@@ -140,7 +140,8 @@ impl From<TakeError> for BackfillTrouble {
 }
 
 impl<E: Engine> Backfill<E> {
-    /// Looks at what is missing. `bytes_per_second`: [`limits::BYTES_PER_SECOND`] but for tests.
+    /// Computes which segments are missing. `bytes_per_second` is [`limits::BYTES_PER_SECOND`]
+    /// except in tests.
     #[must_use]
     pub fn new(
         engine: Arc<E>,
@@ -162,25 +163,25 @@ impl<E: Engine> Backfill<E> {
         }
     }
 
-    /// How far the book reaches, and when that changes.
+    /// Subscribes to changes in how much of the audit log this node has.
     #[must_use]
     pub fn reach(&self) -> watch::Receiver<Reach> {
         self.reach.subscribe()
     }
 
-    /// The way to ask peers, and whom to ask.
+    /// The functions that send a request and list the peers to ask.
     pub(crate) fn peers(&self) -> (Fetch, BackfillSources) {
         (Arc::clone(&self.fetch), Arc::clone(&self.sources))
     }
 
-    /// A snapshot was installed: there may be more to fetch.
+    /// Looks for new gaps. Call this after installing a snapshot.
     pub fn wake(&self) {
         self.look(None);
         self.wake.notify_one();
     }
 
-    /// A state that another made is about to count here: whatever the book holds, nobody takes it
-    /// for whole before [`Backfill::wake`] has looked.
+    /// Marks the audit log as incomplete until the next [`Backfill::wake`]. Called before another
+    /// node's state is installed.
     pub(crate) fn doubt(&self, head: &Head) {
         let (from, _) = head.segment();
         self.reach.send_replace(Reach {
@@ -190,7 +191,7 @@ impl<E: Engine> Backfill<E> {
         });
     }
 
-    /// `bytes`: how much must still come, as far as that is known.
+    /// Publishes the current [`Reach`]. `bytes` is the amount still to fetch, if known.
     fn look(&self, bytes: Option<u64>) {
         self.reach.send_replace(reach_of(&self.missing(), bytes));
     }
@@ -199,21 +200,21 @@ impl<E: Engine> Backfill<E> {
         missing(&*self.engine, (self.pruned)())
     }
 
-    /// Answers a peer's question from this node's book: see [`answer`].
+    /// Answers a peer's request from this node's audit log; see [`answer`].
     #[must_use]
     pub fn answer(&self, message: &[u8]) -> Bytes {
         answer(&*self.engine, message)
     }
 
-    /// Fetches what is missing, until `stop`. An error is the end of the node: its storage failed,
-    /// or its own frames are others than the cluster's. Blocks where the engine does.
+    /// Fetches missing segments until `stop` is cancelled. An error is fatal to the node: its
+    /// storage failed, or its frames differ from the cluster's. May block on storage I/O.
     pub async fn run(&self, stop: CancellationToken) -> Result<(), EngineError> {
         let work = async {
             let mut due = Instant::now();
             loop {
                 match self.round(&mut due).await? {
                     Filled::Whole => self.wake.notified().await,
-                    // What one peer gave may end where another can go on.
+                    // Another peer may be able to continue where this one stopped.
                     Filled::Some => {}
                     Filled::Nothing => drop(timeout(RETRY_PAUSE, self.wake.notified()).await),
                 }
@@ -225,9 +226,9 @@ impl<E: Engine> Backfill<E> {
         }
     }
 
-    /// Before a snapshot is installed: fetches the open segment's beginning up to the head of the
-    /// snapshot's state, from the node that sent it or another, and leaves it beside the book,
-    /// durably. Nothing to do when the book holds it. At the full speed of the link.
+    /// Fetches the open segment up to a snapshot's head, from the snapshot's sender or another
+    /// peer, and stages it durably. Call this before installing the snapshot. Does nothing if the
+    /// audit log already contains the head. Not rate limited.
     pub async fn fetch_head(&self, sender: NodeId, head: &Head) -> Result<(), FetchError> {
         let place = head_place(head);
         let _one_at_a_time = self.heads.lock().await;
@@ -238,7 +239,7 @@ impl<E: Engine> Backfill<E> {
         sources.retain(|&node| node != sender);
         sources.insert(0, sender);
         for node in sources {
-            // First on top of what is here, so that a node that lags fetches the difference only.
+            // Try the local prefix first, so that a lagging node fetches only the difference.
             for with_ours in [true, false] {
                 match self.bring_head(node, head, with_ours).await {
                     Ok(()) => return Ok(()),
@@ -296,7 +297,8 @@ impl<E: Engine> Backfill<E> {
         ours.map(Bytes::from).map_err(BackfillTrouble::Engine)
     }
 
-    /// Asks each source once for all that it has. `due`: when the next bytes may be asked for.
+    /// Fetches all available segments from each peer once. `due` is the earliest time of the next
+    /// read.
     async fn round(&self, due: &mut Instant) -> Result<Filled, EngineError> {
         let mut filled = false;
         for node in (self.sources)() {
@@ -319,8 +321,8 @@ impl<E: Engine> Backfill<E> {
         })
     }
 
-    /// Deletes what this node held when it fell behind, if after it is a hole that nobody can fill
-    /// any more.
+    /// Deletes the local segments before a gap that has been pruned, and so can no longer be
+    /// filled.
     fn forget_lost(&self) -> Result<(), EngineError> {
         let pruned = (self.pruned)();
         let is_lost = |hole: &Missing| hole.below.is_some() && hole.until.records <= pruned;
@@ -330,7 +332,7 @@ impl<E: Engine> Backfill<E> {
         }
     }
 
-    /// Whether anything came.
+    /// Fills gaps from one peer. Returns whether any segment was fetched.
     async fn fill_from(
         &self,
         node: NodeId,
@@ -342,7 +344,7 @@ impl<E: Engine> Backfill<E> {
         let mut bytes = self.bytes_missing(list);
         self.look(Some(bytes));
         while let Some(hole) = newest_hole(self.missing(), below) {
-            // What it lacks here it may have further down.
+            // If the peer cannot fill this gap, it may still fill an older one.
             below = hole.until.records;
             let Some(listed) = list.get(&hole.until.records) else {
                 continue;
@@ -385,7 +387,7 @@ impl<E: Engine> Backfill<E> {
                 break;
             }
             let taken = self.engine.take_in(&mut incoming, &chunk);
-            // Bytes that do not fit have their cost too.
+            // Rejected bytes also count against the rate limit.
             let rest = self.time_of(chunk.len()).max(begun.elapsed());
             *due = begun.max(*due) + rest;
             taken?;
@@ -419,7 +421,7 @@ impl<E: Engine> Backfill<E> {
         }
     }
 
-    /// What of these segments is not here.
+    /// The number of bytes of the listed segments that this node lacks.
     fn bytes_missing(&self, list: &SegmentList) -> u64 {
         let (holes, held) = (self.missing(), self.engine.segments());
         let missing = list.values().map(|listed| {
@@ -439,7 +441,7 @@ impl<E: Engine> Backfill<E> {
         missing.fold(0, u64::saturating_add)
     }
 
-    /// The whole segments of a node below the newest hole.
+    /// Lists a peer's complete segments.
     async fn list(&self, node: NodeId) -> Option<SegmentList> {
         let mut list = SegmentList::new();
         let mut below = u64::MAX;
@@ -479,14 +481,14 @@ pub(crate) async fn ask(
     read
 }
 
-/// The holes of a book but for those in what was pruned.
+/// The gaps in the audit log, except those in the pruned range.
 fn missing<E: Engine>(engine: &E, pruned: u64) -> Vec<Missing> {
     let mut holes = engine.missing();
     holes.retain(|hole| hole.until.records > pruned);
     holes
 }
 
-/// The newest hole that ends below.
+/// The newest gap that ends before the record index `below`.
 fn newest_hole(holes: Vec<Missing>, below: u64) -> Option<Missing> {
     holes
         .into_iter()
@@ -502,7 +504,7 @@ fn reach_of(holes: &[Missing], bytes: Option<u64>) -> Reach {
     }
 }
 
-/// Where the head of a state ends in its segment.
+/// The position in its segment at which `head` ends.
 pub(crate) fn head_place(head: &Head) -> HeadPlace {
     let (segment, bytes) = head.segment();
     HeadPlace {
@@ -521,12 +523,12 @@ fn chain_place(head: &Head) -> ChainPlace {
     }
 }
 
-/// Whether the book holds the frame that the head ends with, or the head's beginning waits.
+/// Whether the head's last frame is in the audit log or in the staged segment.
 pub(crate) fn is_here<E: Engine>(engine: &E, head: &HeadPlace) -> Result<bool, EngineError> {
     Ok(is_held(engine, head)? || engine.staged_head()? == Some(*head))
 }
 
-/// Whether the book holds the frame that the head ends with.
+/// Whether the head's last frame is in the audit log.
 pub(crate) fn is_held<E: Engine>(engine: &E, head: &HeadPlace) -> Result<bool, EngineError> {
     let length = head.hash.len();
     let Some(at) = head.bytes.checked_sub(length as u64) else {
@@ -535,9 +537,9 @@ pub(crate) fn is_held<E: Engine>(engine: &E, head: &HeadPlace) -> Result<bool, E
     Ok(engine.read_segment(head.segment, at, length)? == head.hash)
 }
 
-/// After a snapshot's state, or at a start behind one: makes the head's beginning that waits beside
-/// the book its end, if this state goes on from it. One that waits for another state came with a
-/// snapshot that was not installed.
+/// Called after a snapshot is installed, and at startup. Makes the staged segment the end of the
+/// audit log if it matches `head`. Otherwise discards it: it belongs to a snapshot that was never
+/// installed.
 pub(crate) fn settle_head<E: Engine>(engine: &E, head: Option<&Head>) -> Result<(), EngineError> {
     let Some(staged) = engine.staged_head()? else {
         return Ok(());

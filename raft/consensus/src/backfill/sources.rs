@@ -18,13 +18,13 @@ use crate::wire::{PeerAnswer, PeerRequest};
 use super::limits::ANSWER_WAIT;
 use super::{BackfillSources, Fetch};
 
-/// Members as this node knows them. Clones are the same.
+/// The members known to this node. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct BackfillPeers {
     me: NodeId,
     peers: Peers,
     metrics: MetricsReceiver,
-    /// Of the newest snapshot that was offered: all that a node knows before its first one.
+    /// The members in the latest offered snapshot. A new node knows no others.
     offered: Arc<Mutex<BTreeMap<NodeId, Peer>>>,
 }
 
@@ -38,14 +38,14 @@ impl BackfillPeers {
         }
     }
 
-    /// A snapshot names these members.
+    /// Records the members of an offered snapshot.
     pub(crate) fn offer(&self, members: &RaftMembership) {
         let members = members.nodes().map(|(node, peer)| (*node, peer.clone()));
         *self.offered.lock() = members.collect();
     }
 
-    /// Messages are sent by tasks of the runtime that this is called on, whose connections they
-    /// use; who waits for their answers may be another's.
+    /// Requests are sent by tasks on the current runtime, which owns the connections. The responses
+    /// may be awaited on another runtime.
     pub(crate) fn fetch(&self, tasks: TaskTracker) -> Fetch {
         let ways = self.clone();
         let runtime = Handle::current();
@@ -56,7 +56,7 @@ impl BackfillPeers {
         })
     }
 
-    /// The others, then the leader.
+    /// Lists the other members, with the leader last.
     pub(crate) fn sources(&self) -> BackfillSources {
         let ways = self.clone();
         Arc::new(move || {

@@ -18,7 +18,7 @@ use crate::recovery;
 use crate::snapshot::Snapshot;
 use crate::tests::{runtime, stores};
 
-/// Half an hour an entry: segments last three entries.
+/// The clock advances 25 minutes per entry, so a segment lasts three entries.
 const TICK_US: u64 = 1_500_000_000;
 
 const FAST: u64 = u64::MAX;
@@ -45,7 +45,7 @@ pub(crate) async fn fetch_head(
     between(source, target).fetch_head(1, head).await
 }
 
-/// A lone voter, which commits a few commands.
+/// A single voter that commits a few commands.
 struct Node {
     disk: Disk,
     clock: Arc<AtomicU64>,
@@ -65,7 +65,7 @@ impl Node {
         Memory::open(&self.disk).unwrap()
     }
 
-    /// False when the disk failed.
+    /// Runs the node once. Returns false if the disk failed.
     fn live(&mut self) -> bool {
         self.boot += 1;
         let clock = Arc::clone(&self.clock);
@@ -127,11 +127,11 @@ impl Node {
         })
     }
 
-    /// Takes the snapshot of another.
+    /// Installs a snapshot of `source`.
     fn install(&self, source: &Self) -> Result<(), String> {
         let head = source.head().unwrap();
         runtime().block_on(async {
-            // A start removes a head that waits for a state that did not come.
+            // Startup removes a staged segment whose snapshot was never installed.
             let (_log, mut machine) = stores(self.open());
             let fetched = fetch_head(source.open(), self.open(), &head).await;
             fetched.map_err(|error| error.to_string())?;
@@ -141,8 +141,8 @@ impl Node {
         })
     }
 
-    /// What holds whenever the node is started: the log begins at or before where the durable
-    /// state ends, and the book holds all that the state counts.
+    /// Checks the startup invariants: the Raft log continues the durable state without a gap, and
+    /// the audit log contains everything that the state counts.
     fn check(&self) {
         runtime().block_on(async {
             let (_log, machine) = stores(self.open());
@@ -156,7 +156,7 @@ impl Node {
         });
     }
 
-    /// Gets the rest of the book from a node that has it.
+    /// Backfills the rest of the audit log from `source`.
     fn fill(&self, source: &Self) {
         let backfill = between(source.open(), self.open());
         runtime().block_on(async {
@@ -168,7 +168,7 @@ impl Node {
         });
     }
 
-    /// The book's frames are one chain up to the state's head.
+    /// Checks that the audit log's frames form one chain up to the state's head.
     fn check_book(&self) {
         let head = self.head().unwrap();
         let (mut chain, mut records) = ([0; 32], 0);
@@ -197,7 +197,7 @@ fn genesis() -> Genesis {
     }
 }
 
-/// A node with a book.
+/// A node with several audit log segments.
 fn source() -> Node {
     let mut source = Node::new();
     assert!(source.live());
@@ -205,7 +205,7 @@ fn source() -> Node {
     source
 }
 
-/// One that lags: with the beginning of the same log, or nothing.
+/// A lagging node that has only the first `frames` frames of the source's audit log.
 fn behind(source: &Node, frames: u64) -> Node {
     let node = Node::new();
     let engine = node.open();
@@ -265,7 +265,8 @@ fn a_power_loss_while_a_snapshot_is_installed_leaves_the_old_or_the_new() {
     }
 }
 
-/// It serves with holes in its book, and its log is purged no further than state and book reach.
+/// A node with gaps in its audit log keeps serving, and purges only the Raft entries that its state
+/// and audit log cover.
 #[test]
 fn a_node_with_holes_purges_what_state_and_book_no_longer_need() {
     let source = source();

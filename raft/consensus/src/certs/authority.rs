@@ -18,10 +18,10 @@ use super::trust::{CaCertificate, is_for};
 use super::{AUTHORITY_LIFE, BACKDATE, CertError, name_of};
 use crate::types::NodeId;
 
-/// The last second that a certificate can name: the end of the year 9999.
+/// The latest time that a certificate can contain: the end of the year 9999.
 const LAST_SECOND: u64 = 253_402_300_799;
 
-/// Signs the certificates of a cluster's nodes. Whoever holds it can be any node.
+/// The cluster CA, which signs node certificates. Its holder can impersonate any node.
 pub struct Authority {
     cluster: [u8; 16],
     key: PeerKey,
@@ -37,10 +37,10 @@ impl fmt::Debug for Authority {
 }
 
 impl Authority {
-    /// A fresh authority of a cluster, good for [`AUTHORITY_LIFE`].
+    /// Generates a cluster CA that is valid for [`AUTHORITY_LIFE`].
     ///
     /// # Errors
-    /// When the system has no randomness, or `now` cannot stand in a certificate.
+    /// When the system has no randomness, or `now` is out of range for a certificate.
     pub fn generate(cluster: [u8; 16], now: Micros) -> Result<Self, CertError> {
         let key = PeerKey::generate()?;
         let ends = seconds(now, AUTHORITY_LIFE)?;
@@ -56,7 +56,7 @@ impl Authority {
         })
     }
 
-    /// Reads what [`Self::to_pem`] wrote. The cluster's id is not in it: the caller knows it.
+    /// Parses the output of [`Self::to_pem`]. The caller supplies the cluster ID.
     ///
     /// # Errors
     /// When the text lacks a key or a certificate, or they do not belong together or to `cluster`.
@@ -71,8 +71,8 @@ impl Authority {
             key,
             certificate,
         };
-        // Its subject, which holds the cluster's id, is made anew from the key: a certificate
-        // under another subject could not be told as the issuer of what this authority signs.
+        // The subject, which contains the cluster ID, is derived from the key for each issued
+        // certificate. A CA certificate with another subject would not match their issuer.
         let probe = authority.issue(1, &authority.key.proved(), Micros(0), BACKDATE)?;
         let issued = webpki::EndEntityCert::try_from(&probe)?;
         let own = webpki::EndEntityCert::try_from(&authority.certificate.der)?;
@@ -82,29 +82,29 @@ impl Authority {
         Ok(authority)
     }
 
-    /// Key and certificate as text, for whoever keeps the authority.
+    /// The private key and the certificate in PEM format.
     #[must_use]
     pub fn to_pem(&self) -> Zeroizing<String> {
         let key = self.key.to_pem();
         let certificate = self.certificate.to_pem();
-        // Sized ahead: a text that grows leaves copies of the key behind.
+        // Preallocate: a reallocation would leave copies of the key in memory.
         let mut text = Zeroizing::new(String::with_capacity(key.len() + certificate.len()));
         text.push_str(&key);
         text.push_str(&certificate);
         text
     }
 
-    /// What nodes trust.
+    /// The CA certificate that nodes trust.
     #[must_use]
     pub const fn certificate(&self) -> &CaCertificate {
         &self.certificate
     }
 
-    /// A node's certificate in DER: good from an hour before `now` until `life` after it, but no
-    /// longer than the authority's own.
+    /// Issues a node certificate in DER. It is valid from an hour before `now` until `life` after
+    /// `now`, or until the CA expires if that is earlier.
     ///
     /// # Errors
-    /// When the id is none of a node, or the times cannot stand in a certificate.
+    /// When the node ID is invalid, or the validity period is out of range.
     pub fn issue(
         &self,
         node: NodeId,
@@ -137,7 +137,7 @@ impl Authority {
     }
 }
 
-/// Two authorities of one cluster differ by their key's beginning, so that a chain leads to one.
+/// Includes a hash of the key, so that two CAs of one cluster have different subjects.
 fn subject(cluster: &[u8; 16], key: &PeerKey) -> DistinguishedName {
     let cluster = u128::from_be_bytes(*cluster);
     let hash = blake3::hash(key.signs().der_bytes()).to_hex();
@@ -162,7 +162,7 @@ fn params(
         .secure_random
         .fill(&mut serial)
         .map_err(|_| rcgen::Error::RingUnspecified)?;
-    // Positive, and of full length.
+    // Make the serial number positive and 16 bytes long.
     serial[0] = serial[0] & 0x7f | 0x40;
     let epoch = date_time_ymd(1970, 1, 1);
     let mut params = CertificateParams::default();

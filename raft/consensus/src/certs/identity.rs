@@ -11,8 +11,8 @@ use super::trust::{CaCertificate, ConnectionEnd, check, expires, is_for, pem};
 use super::{AUTHORITIES_LIMIT, CertError, PEM_BYTES_LIMIT, name_of, node_of};
 use crate::types::NodeId;
 
-/// A node's key, its certificate, and the authorities that it trusts: one, or two during a
-/// change of authority. Complete and consistent by construction; it may have expired.
+/// A node's key, its certificate, and the CAs that it trusts: one, or two during a CA rotation.
+/// Complete and consistent by construction, but it may have expired.
 #[derive(Debug)]
 pub struct PeerIdentity {
     cluster: [u8; 16],
@@ -24,11 +24,11 @@ pub struct PeerIdentity {
 }
 
 impl PeerIdentity {
-    /// Puts an identity together.
+    /// Validates the parts of an identity and combines them.
     ///
     /// # Errors
-    /// When the certificate is not this node's, not of this key, or not signed by one of
-    /// `trusted`; when `trusted` holds none or more than two.
+    /// When the certificate does not match the node or the key, or is not signed by one of
+    /// `trusted`; when `trusted` is empty or has more than two CAs.
     pub fn new(
         cluster: [u8; 16],
         node: NodeId,
@@ -52,8 +52,8 @@ impl PeerIdentity {
             return Err(CertError::ForeignKey);
         }
         let expires = expires(&certificate)?;
-        // At its own last moment: a node whose certificate has run out starts all the same, so
-        // that it can say so.
+        // Verify as of the expiry time, so that a node with an expired certificate can still start
+        // and report the problem.
         let last = std::time::Duration::from_micros(expires.0);
         for role in [ConnectionEnd::Dialer, ConnectionEnd::Listener] {
             let last = UnixTime::since_unix_epoch(last);
@@ -69,10 +69,10 @@ impl PeerIdentity {
         })
     }
 
-    /// Reads what [`Self::to_pem`] wrote.
+    /// Parses the output of [`Self::to_pem`].
     ///
     /// # Errors
-    /// As [`Self::new`], and when the text is not of that form.
+    /// As [`Self::new`], and when the text is malformed.
     pub fn from_pem(cluster: [u8; 16], node: NodeId, text: &str) -> Result<Self, CertError> {
         bounded("keys and certificates", text.len(), PEM_BYTES_LIMIT)?;
         let wanted = "certificate";
@@ -90,8 +90,8 @@ impl PeerIdentity {
         Self::new(cluster, node, PeerKey::from_pem(text)?, own, trusted)
     }
 
-    /// Key, certificate and trusted authorities as text, for a file that only the node's user
-    /// reads.
+    /// The key, certificate and trusted CAs in PEM format. Store this in a file that only the
+    /// node's user can read.
     #[must_use]
     pub fn to_pem(&self) -> Zeroizing<String> {
         let key = self.key.to_pem();
@@ -99,7 +99,7 @@ impl PeerIdentity {
         let public: Vec<_> = std::iter::once(pem(&self.certificate))
             .chain(authorities)
             .collect();
-        // Sized ahead: a text that grows leaves copies of the key behind.
+        // Preallocate: a reallocation would leave copies of the key in memory.
         let public = public.concat();
         let mut text = Zeroizing::new(String::with_capacity(key.len() + public.len()));
         text.push_str(&key);
@@ -107,8 +107,8 @@ impl PeerIdentity {
         text
     }
 
-    /// The same node and key with another certificate or other authorities: for renewal, and for
-    /// either step of a change of authority.
+    /// A copy with a new certificate or new trusted CAs, for a renewal or either step of a CA
+    /// rotation.
     ///
     /// # Errors
     /// As [`Self::new`].
@@ -121,25 +121,22 @@ impl PeerIdentity {
         Self::new(self.cluster, self.node, key, certificate, trusted)
     }
 
-    /// When its certificate ends.
+    /// When the certificate expires.
     #[must_use]
     pub const fn expires(&self) -> Micros {
         self.expires
     }
 
-    /// The cluster that it is for.
     #[must_use]
     pub const fn cluster(&self) -> [u8; 16] {
         self.cluster
     }
 
-    /// The node that it is for.
     #[must_use]
     pub const fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The node's key.
     #[must_use]
     pub const fn key(&self) -> &PeerKey {
         &self.key
@@ -151,14 +148,13 @@ impl PeerIdentity {
         &self.certificate
     }
 
-    /// The authorities that it trusts.
     #[must_use]
     pub fn trusted(&self) -> &[CaCertificate] {
         &self.trusted
     }
 
-    /// What it shows: its certificate, then the authorities, so that who knows no more than a
-    /// fingerprint finds the one it belongs to.
+    /// The chain to present: the node's certificate, then the trusted CAs, so that a joining node
+    /// can find the CA by its fingerprint.
     pub(crate) fn chain(&self) -> Vec<CertificateDer<'static>> {
         let authorities = self.trusted.iter().map(|trusted| trusted.der.clone());
         std::iter::once(self.certificate.clone())

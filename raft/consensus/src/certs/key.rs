@@ -9,13 +9,12 @@ use zeroize::Zeroizing;
 
 use super::{CertError, PEM_BYTES_LIMIT, TOKEN_ID_BYTES_LIMIT};
 
-/// What a proof of possession signs ahead of the token's id and the key, so that no signature
-/// made for anything else is one.
+/// Domain separation prefix of a proof of possession, so that no other signature is a valid proof.
 const PROOF_CONTEXT: &[u8] = b"tollbook join: proof of possession v1\n";
 
-/// A node's Ed25519 key. Made on the node, and kept there.
+/// A node's Ed25519 key. It is generated on the node and never leaves it.
 pub struct PeerKey {
-    // rcgen wipes it when told to, and `Zeroizing` tells it on drop.
+    // rcgen implements `Zeroize`, and `Zeroizing` calls it on drop.
     pair: Zeroizing<KeyPair>,
 }
 
@@ -26,7 +25,7 @@ impl fmt::Debug for PeerKey {
 }
 
 impl PeerKey {
-    /// A fresh key.
+    /// Generates a key.
     ///
     /// # Errors
     /// When the system has no randomness.
@@ -35,10 +34,10 @@ impl PeerKey {
         Ok(Self { pair })
     }
 
-    /// Reads the first key of a text.
+    /// Parses the first private key in PEM text.
     ///
     /// # Errors
-    /// When there is none, or none of Ed25519.
+    /// When the text has no private key, or the key is not Ed25519.
     pub fn from_pem(text: &str) -> Result<Self, CertError> {
         bounded("keys and certificates", text.len(), PEM_BYTES_LIMIT)?;
         let wanted = "private key";
@@ -51,13 +50,13 @@ impl PeerKey {
         })
     }
 
-    /// The key as text, for a file that only the node's user reads.
+    /// The key in PEM format. Store this in a file that only the node's user can read.
     #[must_use]
     pub fn to_pem(&self) -> Zeroizing<String> {
         Zeroizing::new(self.pair.serialize_pem())
     }
 
-    /// The public half.
+    /// The public key.
     ///
     /// # Panics
     /// Never: an Ed25519 key has 32 bytes.
@@ -67,7 +66,7 @@ impl PeerKey {
         bytes.try_into().expect("an Ed25519 key has 32 bytes")
     }
 
-    /// Shows to an authority that this key is held by whoever holds the token with this id.
+    /// Creates a proof of possession of this key, bound to the ID of a join token.
     ///
     /// # Errors
     /// When the id is too long.
@@ -75,7 +74,7 @@ impl PeerKey {
         Ok(self.pair.sign(&proof_text(token_id, &self.public())?)?)
     }
 
-    /// This key, for an authority on the same node: who holds it needs no proof.
+    /// The public key for a CA on the same node, which needs no proof of possession.
     #[must_use]
     pub fn proved(&self) -> ProvedKey {
         ProvedKey {
@@ -87,12 +86,12 @@ impl PeerKey {
         &self.pair
     }
 
-    /// What TLS signs with.
+    /// The private key in the format that rustls uses.
     pub(crate) fn to_tls(&self) -> PrivateKeyDer<'static> {
         PrivateKeyDer::from(PrivatePkcs8KeyDer::from(self.pair.serialize_der()))
     }
 
-    /// A secret for another use, from which the key cannot be told.
+    /// Derives a secret for another purpose. The secret does not reveal the key.
     pub(crate) fn derive(&self, context: &'static str) -> Zeroizing<[u8; 32]> {
         Zeroizing::new(blake3::derive_key(context, self.pair.serialized_der()))
     }
@@ -102,14 +101,14 @@ impl PeerKey {
     }
 }
 
-/// A public key whose holder has shown to hold it.
+/// A public key whose proof of possession has been verified.
 #[derive(Debug)]
 pub struct ProvedKey {
     public: [u8; 32],
 }
 
 impl ProvedKey {
-    /// Checks what [`PeerKey::prove`] made.
+    /// Verifies a proof from [`PeerKey::prove`].
     ///
     /// # Errors
     /// [`CertError::Proof`] when it was made for another token or key, or by another key.
@@ -121,7 +120,6 @@ impl ProvedKey {
         Ok(Self { public })
     }
 
-    /// The key.
     #[must_use]
     pub const fn public(&self) -> [u8; 32] {
         self.public
@@ -138,7 +136,7 @@ impl PublicKeyData for ProvedKey {
     }
 }
 
-/// Context, length of the id, id, key: no two inputs give one text.
+/// The message that a proof signs. The length prefix makes the encoding unambiguous.
 fn proof_text(token_id: &[u8], public: &[u8; 32]) -> Result<Vec<u8>, CertError> {
     bounded("token id", token_id.len(), TOKEN_ID_BYTES_LIMIT)?;
     let length = u32::try_from(token_id.len()).map_err(|_| CertError::Proof)?;

@@ -26,80 +26,73 @@ pub(crate) use self::trust::{ConnectionEnd, check, key_of};
 pub use self::verifier::known_by;
 use crate::types::NodeId;
 
-/// How long a node's certificate is good for, unless a caller says otherwise. Renewed at two
-/// thirds, ten days of a cluster without quorum pass before a node falls out.
+/// Default lifetime of a node certificate. Renewal starts after two thirds of it, so a cluster can
+/// be without quorum for ten days before a certificate expires.
 pub const CERTIFICATE_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// How long an authority is good for. Its successor must be trusted by all before that.
+/// Lifetime of a cluster CA. All nodes must trust its successor before it expires.
 pub const AUTHORITY_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// How far back certificates begin, so that a node whose clock is behind takes them too.
+/// Certificates are backdated by this much, so that a node with a slow clock accepts them.
 const BACKDATE: Duration = Duration::from_secs(3600);
 
-/// Authorities that a node trusts at a time: the one in use, and the one before or after it.
+/// Maximum number of trusted CAs: the current CA, and its predecessor or successor.
 pub const AUTHORITIES_LIMIT: usize = 2;
 
-/// Bytes of a text with keys and certificates. Three certificates and a key take two kilobytes.
+/// Maximum size of PEM input. Three certificates and a key take two kilobytes.
 const PEM_BYTES_LIMIT: usize = 64 * 1024;
 
-/// Bytes of the id of a join token in a proof of possession.
+/// Maximum size of the join token ID in a proof of possession.
 const TOKEN_ID_BYTES_LIMIT: usize = 256;
 
-/// Why a certificate or a key cannot be made, read or used.
+/// Why a certificate or a key cannot be created, parsed or used.
 #[derive(Debug, thiserror::Error)]
 pub enum CertError {
-    /// The certificate names another node or cluster than the identity it was given for.
+    /// The certificate is for another node or cluster.
     #[error("the certificate is for `{named}`, not for `{wanted}`")]
     AnotherNode {
-        /// What it names.
+        /// The name in the certificate.
         named: String,
-        /// What it was to name.
+        /// The expected name.
         wanted: String,
     },
-    /// A node must trust one authority or two.
+    /// A node must trust one or two CAs.
     #[error("{count} cluster CAs are trusted; expected one, or two during a CA rotation")]
     Authorities {
-        /// How many there were.
         count: usize,
     },
     /// The certificate is for another key.
     #[error("the certificate does not match the private key")]
     ForeignKey,
-    /// The certificate carries no name of a node, or more than one name.
+    /// The certificate has no node name, or more than one name.
     #[error("the certificate does not name exactly one cluster node")]
     Name,
     /// Node ids go from 1 to 4294967295.
     #[error("{node} is not a valid node ID")]
     NodeId {
-        /// Which.
         node: NodeId,
     },
-    /// The text holds no key or no certificate of the kind that is wanted.
+    /// The PEM text lacks the expected key or certificate.
     #[error("the text contains no {wanted} in PEM format")]
     Pem {
-        /// What was looked for.
         wanted: &'static str,
     },
-    /// The key's holder did not sign what it had to.
+    /// The proof of possession is invalid.
     #[error("the signature does not prove possession of the key")]
     Proof,
-    /// The library refused.
+    /// rcgen returned an error.
     #[error("cannot create the key or certificate")]
     Sign(#[from] rcgen::Error),
-    /// The time lies outside what certificates can hold.
     #[error("the certificate's validity period is out of range")]
     Time,
-    /// A text or an id is longer than it may be.
+    /// A PEM text or a token ID exceeds its limit.
     #[error("{bytes} bytes of {what}; the limit is {limit}")]
     TooLong {
-        /// What is too long.
         what: &'static str,
-        /// How long it is.
         bytes: usize,
-        /// How long it may be.
         limit: usize,
     },
-    /// The certificate is none that a trusted authority has signed for this use.
+    /// No trusted CA has signed the certificate for this use.
     #[error("the certificate is not trusted")]
     Untrusted(#[from] webpki::Error),
 }

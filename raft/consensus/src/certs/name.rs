@@ -15,8 +15,8 @@ pub(crate) fn name_of(cluster: &[u8; 16], node: NodeId) -> String {
     format!("{PREFIX}{node}.{cluster:032x}{SUFFIX}")
 }
 
-/// The cluster and node that a certificate is for. It must carry one name, of the one form: what
-/// is read of it gives the same name when written.
+/// The cluster and node that a certificate identifies. It must have exactly one name, in canonical
+/// form.
 pub(crate) fn node_of(certificate: &CertificateDer<'_>) -> Result<([u8; 16], NodeId), CertError> {
     let parsed = EndEntityCert::try_from(certificate)?;
     let mut names = parsed.valid_dns_names();

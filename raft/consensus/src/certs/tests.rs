@@ -114,7 +114,7 @@ fn texts_read_as_they_were_written() {
         read.certificate().fingerprint(),
         made.certificate().fingerprint()
     );
-    // What the one that was read signs, those who trust the one that was made believe.
+    // Nodes that trust the original CA accept certificates from the parsed copy.
     let key = PeerKey::generate().unwrap();
     let certificate = read.issue(7, &key.proved(), NOW, CERTIFICATE_LIFE).unwrap();
     let trusted = vec![made.certificate().clone()];

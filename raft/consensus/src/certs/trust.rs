@@ -13,7 +13,7 @@ use tollbook_audit::{Micros, hex};
 
 use super::CertError;
 
-/// BLAKE3 of the DER of an authority's certificate. What a join token carries.
+/// The BLAKE3 hash of a CA certificate's DER. Join tokens contain it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint(pub [u8; 32]);
 
@@ -29,27 +29,27 @@ impl fmt::Debug for Fingerprint {
     }
 }
 
-/// The certificate of an authority. Public.
+/// The public certificate of a cluster CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaCertificate {
     pub(super) der: CertificateDer<'static>,
 }
 
 impl CaCertificate {
-    /// Reads one from its DER.
+    /// Parses a DER certificate.
     ///
     /// # Errors
-    /// When the bytes are no certificate.
+    /// When the bytes are not a certificate.
     pub fn from_der(der: &[u8]) -> Result<Self, CertError> {
         let der = CertificateDer::from(der.to_vec());
         anchor_from_trusted_cert(&der)?;
         Ok(Self { der })
     }
 
-    /// Reads the first certificate of a text.
+    /// Parses the first certificate in PEM text.
     ///
     /// # Errors
-    /// When there is none.
+    /// When the text contains no certificate.
     pub fn from_pem(text: &str) -> Result<Self, CertError> {
         let wanted = "certificate";
         let der = CertificateDer::from_pem_slice(text.as_bytes())
@@ -57,28 +57,26 @@ impl CaCertificate {
         Self::from_der(&der)
     }
 
-    /// Its DER.
     #[must_use]
     pub fn der(&self) -> &[u8] {
         &self.der
     }
 
-    /// As text.
     #[must_use]
     pub fn to_pem(&self) -> String {
         pem(&self.der)
     }
 
-    /// What a join token carries of it.
+    /// The hash that identifies this CA in a join token.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint(*blake3::hash(&self.der).as_bytes())
     }
 
-    /// When it ends. What it signed ends with it, at the latest.
+    /// When the CA expires. No certificate that it issued is valid for longer.
     ///
     /// # Errors
-    /// When the bytes are no certificate.
+    /// When the certificate cannot be parsed.
     pub fn expires(&self) -> Result<Micros, CertError> {
         expires(&self.der)
     }
@@ -88,14 +86,14 @@ impl CaCertificate {
     }
 }
 
-/// Which end of a connection a certificate stands for.
+/// The end of a connection that presents a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionEnd {
     Dialer,
     Listener,
 }
 
-/// Checks that one of `trusted` has signed `certificate` for `role`, and that it is good at `now`.
+/// Checks that a CA in `trusted` signed `certificate` for `role`, and that it is valid at `now`.
 pub(crate) fn check(
     trusted: &[CaCertificate],
     certificate: &CertificateDer<'_>,
@@ -111,7 +109,7 @@ pub(crate) fn check(
         ConnectionEnd::Listener => KeyUsage::server_auth(),
     };
     let algorithms = [webpki::ring::ED25519];
-    // An authority signs nodes and nothing between, so there are no certificates in between.
+    // The CA signs node certificates directly, so there are no intermediates.
     EndEntityCert::try_from(certificate)?.verify_for_usage(
         &algorithms,
         &anchors,
@@ -124,8 +122,8 @@ pub(crate) fn check(
     Ok(())
 }
 
-/// When a certificate ends. webpki shows no dates, but says at the end of time since when a
-/// certificate is no longer good.
+/// When a certificate expires. webpki does not expose dates, so this verifies at a time in the far
+/// future and reads the date from the `CertExpired` error.
 pub(crate) fn expires(certificate: &CertificateDer<'_>) -> Result<Micros, CertError> {
     let usage = KeyUsage::server_auth();
     let end_of_time = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
@@ -152,7 +150,7 @@ pub(super) fn is_for(
 
 /// The Ed25519 key that a certificate is for.
 pub(crate) fn key_of(certificate: &CertificateDer<'_>) -> Result<[u8; 32], CertError> {
-    /// What stands before the key in DER (RFC 8410, section 4).
+    /// The DER bytes that precede the key (RFC 8410, section 4).
     const PREFIX: [u8; 12] = [
         0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00,
     ];
@@ -162,7 +160,7 @@ pub(crate) fn key_of(certificate: &CertificateDer<'_>) -> Result<[u8; 32], CertE
         .ok_or(CertError::ForeignKey)
 }
 
-/// A certificate as text.
+/// Encodes a certificate as PEM.
 pub(super) fn pem(der: &CertificateDer<'_>) -> String {
     let body = Base64::encode_string(der);
     let mut text = String::from("-----BEGIN CERTIFICATE-----\n");

@@ -8,8 +8,8 @@ use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signat
 use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-/// Takes a server if `judge` takes its certificate, the ones shown with that, and the time. That
-/// the server has the certificate's key is checked in any case.
+/// A verifier that accepts a server if `judge` accepts its certificate and intermediates at the
+/// current time. The server's possession of the certificate's key is always verified.
 pub fn known_by<J>(provider: &Arc<CryptoProvider>, judge: J) -> Arc<dyn ServerCertVerifier>
 where
     J: Fn(&CertificateDer<'_>, &[CertificateDer<'_>], UnixTime) -> Result<(), CertificateError>,

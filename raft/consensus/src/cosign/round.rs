@@ -8,8 +8,8 @@ use tollbook_audit::trust::{Trust, TrustError, cluster_text};
 use super::{Divergence, Root};
 use crate::types::NodeId;
 
-/// Whose cosignatures count, and how many are enough: what the auditor's trust file of these
-/// voters says.
+/// Which cosignatures count and how many are needed, as in an auditor's trust file for these
+/// voters.
 #[derive(Clone, Debug)]
 pub(super) struct CosignQuorum {
     voters: BTreeMap<NodeId, VerifierKey>,
@@ -18,7 +18,8 @@ pub(super) struct CosignQuorum {
 }
 
 impl CosignQuorum {
-    /// Of no voters, of two with one key, or of more than a trust file names, none is made.
+    /// Fails if there are no voters, two voters share a key, or there are too many for a trust
+    /// file.
     pub(super) fn new(
         log: &VerifierKey,
         voters: BTreeMap<NodeId, VerifierKey>,
@@ -36,7 +37,7 @@ impl CosignQuorum {
         })
     }
 
-    /// Whether the log's key has signed this very checkpoint and a majority has cosigned it.
+    /// Whether `note` is this checkpoint, signed by the audit log's key and cosigned by a majority.
     pub(super) fn holds(&self, checkpoint: &Checkpoint, note: &str) -> bool {
         let checked = Note::parse(note.as_bytes()).and_then(|note| {
             let opened = self.trust.open(&note)?;
@@ -50,15 +51,15 @@ impl CosignQuorum {
     }
 }
 
-/// What has come of it so far.
+/// The result of a round so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RoundStatus {
-    /// So many voters have another root at this size that no majority can have this one; what the
-    /// first of them said.
+    /// So many voters have another root that no majority can sign this one. Holds the first
+    /// conflicting response.
     Contradicted(Divergence),
-    /// Neither yet.
+    /// Not decided yet.
     Open,
-    /// A note that counts.
+    /// A majority has cosigned the checkpoint.
     Signed { note: String },
 }
 
@@ -66,7 +67,7 @@ pub(super) enum RoundStatus {
 #[derive(Clone, Debug)]
 pub(super) struct CosignRound {
     checkpoint: Checkpoint,
-    /// Signed by the log's key.
+    /// The checkpoint, signed by the audit log's key.
     note: String,
     rule: CosignQuorum,
     lines: BTreeMap<NodeId, String>,
@@ -90,8 +91,7 @@ impl CosignRound {
         self.checkpoint.size
     }
 
-    /// A node's cosignature. One of a node that is no voter, or that does not verify, is an error
-    /// and counts for nothing.
+    /// Adds a node's cosignature. Fails if the node is not a voter or the signature is invalid.
     pub(super) fn signed(&mut self, node: NodeId, line: String) -> Result<(), NoteError> {
         let key = self.rule.voters.get(&node).ok_or(NoteError::Unsigned)?;
         key.check_cosignature(&self.checkpoint, &line)?;
@@ -99,7 +99,7 @@ impl CosignRound {
         Ok(())
     }
 
-    /// A voter has another root at this size.
+    /// Records that a voter has another root at this size.
     pub(super) fn differs(&mut self, node: NodeId, root: Root) {
         if root != self.checkpoint.root && self.rule.voters.contains_key(&node) {
             self.differing.insert(node);
@@ -124,8 +124,8 @@ impl CosignRound {
         }
         match join_signatures(&self.note, self.lines.values().map(String::as_str)) {
             Ok(note) if self.rule.holds(&self.checkpoint, &note) => RoundStatus::Signed { note },
-            // Verified lines of distinct keys meet the rule, unless there are more than a note
-            // holds. What the auditor would refuse is not published.
+            // Verified signatures of distinct keys form a quorum, unless there are too many for one
+            // checkpoint. Never publish a checkpoint that an auditor would reject.
             Ok(_) | Err(_) => RoundStatus::Open,
         }
     }

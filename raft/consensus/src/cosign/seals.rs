@@ -7,10 +7,10 @@ use tollbook_audit::note::Checkpoint;
 use super::Root;
 use crate::limits::SEALS_REMEMBERED_LIMIT;
 
-/// Where a size stands.
+/// How a tree size relates to the remembered seals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SealPosition {
-    /// The book has not come so far, or its seal may not be signed yet.
+    /// The audit log has not reached this size, or its seal may not be signed yet.
     Ahead,
     /// Sealed here, with this root.
     Sealed(Root),
@@ -18,13 +18,14 @@ pub(super) enum SealPosition {
     Gone,
 }
 
-/// The newest ones, in order of size.
+/// The most recent seals, in order of size.
 #[derive(Debug, Default)]
 pub(super) struct Seals(VecDeque<Checkpoint>);
 
 impl Seals {
-    /// Remembers a size above the newest; of an older one, which a replay offers again, nothing
-    /// new is learnt. Whether the size had another root before: then the book is not what it was.
+    /// Remembers a size above the newest. Older sizes, which a replay publishes again, are not
+    /// added. Fails with the earlier root if this size had a different one, which means that the
+    /// audit log has changed.
     pub(super) fn add(&mut self, checkpoint: Checkpoint) -> Result<(), Root> {
         match self.place(checkpoint.size) {
             SealPosition::Ahead => {}

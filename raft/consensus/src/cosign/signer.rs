@@ -26,10 +26,10 @@ use super::{
 use crate::limits::{COSIGN_SENDS_LIMIT, COSIGN_WAITING_LIMIT, NOTES_WAITING_LIMIT};
 use crate::types::NodeId;
 
-/// A node, and what it answered; nothing for whatever reason.
+/// A node and its response, or `None` if the request failed.
 type Answered = (NodeId, Option<CosignAnswer>);
 
-/// A checkpoint that a peer sent in a note that the log's key has signed.
+/// A checkpoint from a peer, with a verified signature by the audit log's key.
 struct Claim {
     from: NodeId,
     checkpoint: Checkpoint,
@@ -50,16 +50,16 @@ pub(super) struct Signer {
     requests: mpsc::Receiver<QueuedRequest>,
     kept: watch::Sender<u64>,
     seals: Seals,
-    /// Questions that wait until this node's book reaches their size, oldest first.
+    /// Requests that wait for this node's audit log to reach their size, oldest first.
     waiting: VecDeque<(Claim, oneshot::Sender<CosignAnswer>)>,
-    /// Notes of sizes that this node's book has not reached, oldest first.
+    /// Signed checkpoints whose size this node's audit log has not reached, oldest first.
     early: VecDeque<Claim>,
     round: Option<CosignRound>,
-    /// The voters of the round that have not answered.
+    /// Pending requests to the voters of the current round.
     asked: FuturesUnordered<BoxFuture<'static, Answered>>,
-    /// Notes on their way to members.
+    /// In-flight deliveries of signed checkpoints to members.
     sent: FuturesUnordered<BoxFuture<'static, Answered>>,
-    /// Up to here no checkpoint is missing: there is a note, or it was promised past.
+    /// No round is needed up to this size: a checkpoint covers it, or a larger size was promised.
     settled: u64,
     /// The last size that this node began a round for.
     tried: u64,
@@ -91,14 +91,14 @@ impl Signer {
         }
     }
 
-    /// Until the feed of sealed sizes ends, which is the node's end.
+    /// Runs until the `sealed` channel closes, which happens when the node stops.
     pub(super) async fn run(mut self) -> Result<(), CosignError> {
-        // What was sealed before this began counts as news.
+        // Also handle a seal that was published before this loop started.
         self.options.sealed.mark_changed();
         loop {
             let again = self.again;
-            // In this order, so that a flood of questions delays no round; and the same in every
-            // run of a simulation.
+            // A fixed order keeps a flood of requests from delaying a round, and makes simulations
+            // deterministic.
             let event = tokio::select! {
                 biased;
                 changed = self.options.sealed.changed() => match changed {
@@ -137,7 +137,7 @@ impl Signer {
             size: sealed.size,
             root: sealed.root,
         };
-        // What is signed is what the state sealed, line by line.
+        // The checkpoint to sign must be exactly the one that the state sealed.
         assert_eq!(
             checkpoint.body().as_bytes(),
             sealed.body,
@@ -150,7 +150,7 @@ impl Signer {
             if self.seals.place(claim.checkpoint.size) == SealPosition::Ahead {
                 self.waiting.push_back((claim, reply));
             } else if !reply.is_closed() {
-                // Else who asked has given up, and a promise for nobody binds all the same.
+                // Skip abandoned requests: a promise would bind this node for no benefit.
                 let answer = self.cosign(claim).await?;
                 tell(reply, answer);
             }
@@ -205,7 +205,7 @@ impl Signer {
             CosignRequest::Keep { note } => {
                 let answer = self.keep_of(claim(note)).await?;
                 tell(reply, answer);
-                // It may have been the one that our own round was for.
+                // The stored checkpoint may have ended this node's own round.
                 self.begin_round().await
             }
         }
@@ -249,8 +249,8 @@ impl Signer {
         reach.whole || *self.kept.borrow() > reach.from
     }
 
-    /// Keeps a note that a peer sent, if it is one that counts. If our own book has another root
-    /// there, it is not the cluster's.
+    /// Stores a checkpoint from a peer if a majority has cosigned it. If this node's root at that
+    /// size differs, this node has diverged.
     async fn keep_of(&mut self, claim: Claim) -> Result<CosignAnswer, CosignError> {
         if self.diverged {
             return Ok(CosignAnswer::Stopped);
@@ -300,7 +300,7 @@ impl Signer {
         if self.diverged || self.round.is_some() || newest.size <= self.settled {
             return Ok(());
         }
-        // Without a note: looked at again, by then perhaps as the leader.
+        // No checkpoint covers this size yet. Check again later, when this node may be the leader.
         self.again = Some(Instant::now() + COSIGN_RETRY_EVERY);
         let view = (self.options.view)();
         if !view.leads || newest.size <= self.tried {
@@ -319,7 +319,7 @@ impl Signer {
         };
         match self.promise(&newest).await? {
             PromiseResult::Kept => {}
-            // A replay after a crash; what comes after it is not below the promise.
+            // This happens in a replay after a crash. Later seals will reach the promised size.
             PromiseResult::Past | PromiseResult::Otherwise => return Ok(()),
         }
         let note = self.options.log_key.sign(&newest);
@@ -329,7 +329,7 @@ impl Signer {
         for voter in voters {
             if voter == self.options.node {
                 if !self.vouches() {
-                    // The others are a majority, or there is no note yet.
+                    // The other voters must form a majority without this node.
                 } else if let Err(error) = round.signed(voter, self.own_line(&newest)) {
                     tracing::error!(
                         %error,
@@ -389,7 +389,7 @@ impl Signer {
         self.settle_round().await
     }
 
-    /// Ends the round if it is decided, or if nobody is left to answer.
+    /// Ends the round if it is decided, or if no requests are pending.
     async fn settle_round(&mut self) -> Result<(), CosignError> {
         let Some(round) = &self.round else {
             return Ok(());
@@ -408,7 +408,7 @@ impl Signer {
                 Box::pin(self.begin_round()).await
             }
             RoundStatus::Signed { note } => {
-                // Ours first: what members hear of is on a disk.
+                // Store the checkpoint first, so that members only receive durable checkpoints.
                 self.keep(size, note.clone()).await?;
                 self.send(&note);
                 Box::pin(self.begin_round()).await
@@ -416,7 +416,7 @@ impl Signer {
         }
     }
 
-    /// Forgets the round and whoever has not answered: they may sign, and harm nothing.
+    /// Drops the round and its pending requests. Those voters may still sign, which is harmless.
     fn end_round(&mut self) {
         self.round = None;
         self.asked.clear();
@@ -447,7 +447,7 @@ impl Signer {
         Ok(())
     }
 
-    /// A promise to sign this checkpoint, which is one of our own book.
+    /// Persists a promise to sign a checkpoint of this node's own audit log.
     async fn promise(&mut self, checkpoint: &Checkpoint) -> Result<PromiseResult, CosignError> {
         let (size, root) = (checkpoint.size, checkpoint.root);
         match self.options.notebook.promise(size, root).await {
@@ -465,7 +465,7 @@ impl Signer {
         }
     }
 
-    /// This node's own book against what it had or promised before.
+    /// The divergence of this node's audit log from its own earlier root or promise.
     fn contradicted(&self, checkpoint: &Checkpoint, before: Root) -> Divergence {
         Divergence {
             size: checkpoint.size,
@@ -476,7 +476,7 @@ impl Signer {
         }
     }
 
-    /// Signs nothing from here on, whatever happens, and says so.
+    /// Stops signing permanently, then persists and reports the divergence.
     async fn diverge(&mut self, divergence: Divergence) -> Result<(), CosignError> {
         self.diverged = true;
         self.end_round();
@@ -530,7 +530,7 @@ impl Signer {
 }
 
 impl Claim {
-    /// What it says against our own root of that size.
+    /// The divergence between this claim and this node's root at the same size.
     fn against(self, own: Root) -> Divergence {
         Divergence {
             size: self.checkpoint.size,
@@ -542,17 +542,16 @@ impl Claim {
     }
 }
 
-/// What came of a promise.
 enum PromiseResult {
-    /// It is written down.
+    /// The promise is persisted.
     Kept,
-    /// Another root has been promised there: this node signs no more.
+    /// Another root was promised at this size, so this node has stopped signing.
     Otherwise,
     /// A larger size has been promised.
     Past,
 }
 
-/// Who asked may have gone; then nobody hears it.
+/// Sends a response, which is dropped if the requester has gone.
 fn tell(reply: oneshot::Sender<CosignAnswer>, answer: CosignAnswer) {
     drop(reply.send(answer));
 }

@@ -31,33 +31,32 @@ pub(crate) enum WireError {
     Version { version: u8 },
 }
 
-/// What a node asks of another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CosignRequest {
-    /// Your cosignature, please, to the checkpoint of this note, which the log's key has signed.
+    /// Requests a cosignature of this checkpoint, which the audit log's key has signed.
     Cosign { note: String },
-    /// Keep this note: a majority has cosigned it.
+    /// Asks the node to store this checkpoint, which a majority has cosigned.
     Keep { note: String },
 }
 
-/// What it is answered.
+/// The response to a [`CosignRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CosignAnswer {
-    /// My book has not reached that size in time.
+    /// The node's audit log did not reach that size in time.
     Behind,
-    /// My book has another root there, this one, and I sign no other.
+    /// The node's audit log has this other root at that size, and it signs no other.
     Differs { root: Root },
-    /// I have that note, or a newer one.
+    /// The node has stored that checkpoint, or a newer one.
     Kept,
-    /// I shall look at that note when my book reaches its size.
+    /// The node will process that checkpoint when its audit log reaches the size.
     Later,
-    /// I have promised a larger size, or forgotten that one.
+    /// The node has promised a larger size, or no longer remembers that size.
     Passed,
-    /// Not a message, not a note of this log by its key, or not one that a majority cosigned.
+    /// The request is malformed, or the checkpoint lacks the audit log's signature or a majority.
     Refused,
-    /// My cosignature line.
+    /// The node's cosignature line.
     Signed { line: String },
-    /// I sign no more.
+    /// The node has stopped signing.
     Stopped,
 }
 

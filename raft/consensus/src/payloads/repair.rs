@@ -26,7 +26,7 @@ use crate::backfill::limits::{BYTES_PER_SECOND, READ_BYTES_LIMIT, RETRY_PAUSE};
 use crate::state::{SharedState, look_at};
 use crate::types::NodeId;
 
-/// How often the payload folder is looked at.
+/// Interval between scans of the payload folder.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// How often new checks are saved. A restart repeats the others.
 const SAVE_EVERY: Duration = Duration::from_secs(30);
@@ -54,17 +54,17 @@ pub(crate) struct PayloadRepair {
     checked: CheckedPayloads,
     saved: CheckedPayloads,
     save_at: Instant,
-    /// The audit log's size at the last look, and the number of snapshots then.
+    /// The audit log's size and the number of snapshots at the last scan.
     followed: Option<(u64, u64)>,
     deferred: Vec<DeferredRecords>,
     retry_at: Instant,
     retry_pause: Duration,
-    /// Members that did not answer during this look.
+    /// Members that did not answer during this scan.
     silent: BTreeSet<NodeId>,
     /// When the current slice of work began, and the bytes fetched in it.
     slice: (Instant, u64),
     unsynced_bytes: u64,
-    /// Payloads fetched during this look.
+    /// Payloads fetched during this scan.
     fetched: u64,
 }
 
@@ -295,7 +295,7 @@ impl PayloadRepair {
             let (intact, rest): (Vec<_>, Vec<_>) = run.iter().copied().partition(is_intact);
             if let Err(error) = self.store(intact, &bytes, span.start) {
                 warn(&error, "cannot store payloads that another node supplied");
-                // The same would happen to whatever else is fetched now.
+                // Storing would fail for any other payload fetched in this scan too.
                 self.silent.extend((shared.sources.members)());
                 break;
             }
@@ -323,7 +323,7 @@ impl PayloadRepair {
         }
         if self.unsynced_bytes >= SYNC_INCOMING_BYTES {
             self.unsynced_bytes = 0;
-            // If this fails, so does the sync at the end of the look.
+            // If this fails, so does the sync at the end of the scan.
             self.engine.payloads().sync()?;
         }
         Ok(())
@@ -335,7 +335,7 @@ impl PayloadRepair {
         let transfer = Duration::from_micros(bytes.saturating_mul(1_000_000) / BYTES_PER_SECOND);
         let pause = began.elapsed().max(transfer);
         if pause >= WORK_SLICE {
-            // A slow peer has already cost its time.
+            // Cap the pause: time spent waiting for a slow peer was not work.
             sleep(pause.min(transfer.max(10 * WORK_SLICE))).await;
             self.slice = (Instant::now(), 0);
         }

@@ -5,7 +5,7 @@ use crate::backfill::messages::{SegmentsAnswer, SegmentsRequest};
 use crate::backfill::{BackfillSources, Fetch, ask};
 use crate::types::NodeId;
 
-/// The other members, and the way to ask them.
+/// The functions that list the other members and send them requests.
 pub(super) struct PayloadSources {
     pub(super) fetch: Fetch,
     pub(super) members: BackfillSources,
@@ -40,7 +40,7 @@ impl PayloadSources {
     }
 
     /// The index below which every other member has let the payloads expire. `None` if there is no
-    /// other member, or one does not say.
+    /// other member, or one does not respond.
     pub(super) async fn expired_everywhere(&self) -> Option<u64> {
         let mut lowest: Option<u64> = None;
         for node in (self.members)() {

@@ -4,32 +4,32 @@ use quinn::{ConnectionError, ReadError, VarInt, WriteError};
 
 use super::limits::REASON_CHARS_LIMIT;
 
-/// What one end tells the other. Numbers are never given a second meaning.
+/// Why a stream or connection was closed. Numeric values are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Code {
-    /// All that was to be said is said.
+    /// Normal completion.
     Done,
-    /// The node stops.
+    /// The node is stopping.
     Closing,
-    /// A peer without a certificate.
+    /// The peer presented no certificate.
     NoCertificate,
     /// A certificate that names no node of this cluster.
     ForeignCertificate,
-    /// The certificate has expired since, or its authority is no longer trusted.
+    /// The certificate expired after the handshake, or its CA is no longer trusted.
     LapsedCertificate,
-    /// A certificate where none belongs, or a protocol that does not fit.
+    /// The protocol is wrong, or a certificate was presented where none is expected.
     WrongProtocol,
     /// A limit is reached.
     Busy,
-    /// A younger connection of the same node took this one's place.
+    /// A newer connection from the same node replaced this one.
     Replaced,
-    /// Nothing was heard when an answer was due.
+    /// Nothing was received while a response was due.
     Silent,
-    /// A message above the limit of its urgency.
+    /// A message exceeds the size limit for its urgency.
     TooLong,
-    /// Bytes that are no stream of ours.
+    /// The stream's bytes are not valid in this protocol.
     Malformed,
-    /// Whoever reads or writes here has gone.
+    /// The stream's reader or writer was dropped.
     Gone,
 }
 
@@ -70,7 +70,7 @@ impl Code {
         Self::ALL.into_iter().find(|code| code.wire() == wire)
     }
 
-    /// Whether who says this of a stream has handed its message to nobody.
+    /// Whether this code guarantees that the peer did not process the stream's message.
     fn undelivered(self) -> bool {
         match self {
             Self::Busy | Self::TooLong | Self::Malformed => true,
@@ -108,10 +108,10 @@ impl Code {
     }
 }
 
-/// The end of a stream that somebody waited on.
+/// Why a stream ended while it was in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Lost {
-    /// That the peer has handed the message to nobody, as far as it says so.
+    /// The peer reports that it did not process the message.
     pub(super) undelivered: bool,
     pub(super) reason: String,
 }
@@ -163,8 +163,8 @@ impl From<WriteError> for Lost {
     }
 }
 
-/// Why a connection ended or did not come to be, told from here. Of what the peer sends, numbers
-/// alone are shown: its words could be anybody's.
+/// Describes why a connection failed or closed, from this node's perspective. Only numeric codes
+/// from the peer are shown, because its text is untrusted.
 pub(super) fn reason(error: &ConnectionError) -> String {
     match error {
         ConnectionError::VersionMismatch => "it uses a different QUIC version".to_owned(),
@@ -195,12 +195,12 @@ fn unknown(code: VarInt) -> String {
     format!("it sent the unknown error code {code}")
 }
 
-/// The TLS alert in a QUIC error code, if it is one of the handshake's.
+/// The TLS alert in a QUIC error code, if it is a handshake error.
 fn alert(code: u64) -> Option<u8> {
     u8::try_from(code.checked_sub(0x100)?).ok()
 }
 
-/// Alerts by their numbers in RFC 8446.
+/// Describes a TLS alert. The numbers are from RFC 8446.
 fn refused(alert: u8) -> String {
     let why = match alert {
         42 => "it is not trusted",

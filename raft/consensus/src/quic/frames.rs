@@ -4,31 +4,30 @@ use std::mem;
 
 use bytes::{Bytes, BytesMut};
 
-/// Bytes ahead of a message.
+/// Size of the length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// The length is above the limit.
+/// A message's length prefix exceeds the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the message is {bytes} bytes long; the limit is {limit}")]
 pub struct FrameTooLong {
-    /// What it says.
+    /// The length in the prefix.
     pub bytes: usize,
-    /// What is taken.
     pub limit: usize,
 }
 
-/// Takes chunks as they come and gives messages as they are complete. Holds what was pushed and
-/// not taken, and makes no room for what a length only promises.
+/// Reassembles messages from the chunks of a stream. It buffers only received bytes, and never
+/// preallocates from a length prefix.
 #[derive(Debug, Default)]
 pub struct FrameReader {
-    /// A chunk as it came: most messages lie in one and are not copied.
+    /// An unmodified chunk. Most messages fit in one, and are not copied.
     whole: Bytes,
-    /// What lies across chunks. When there is any, `whole` is empty.
+    /// Data that spans chunks. If this is not empty, `whole` is.
     joined: BytesMut,
 }
 
 impl FrameReader {
-    /// Takes the next chunk.
+    /// Appends the next chunk.
     pub fn push(&mut self, chunk: Bytes) {
         if self.is_empty() {
             self.whole = chunk;
@@ -40,10 +39,10 @@ impl FrameReader {
         self.joined.extend_from_slice(&chunk);
     }
 
-    /// The next message, if it is here.
+    /// Returns the next message if it is complete.
     ///
     /// # Errors
-    /// When its length is above `limit`. The stream is of no use from there on.
+    /// When its length is above `limit`. The stream is unusable afterwards.
     pub fn frame(&mut self, limit: usize) -> Result<Option<Bytes>, FrameTooLong> {
         let Some(length) = self.held().first_chunk::<LENGTH_BYTES>() else {
             return Ok(None);
@@ -59,7 +58,7 @@ impl FrameReader {
         Ok(Some(self.split(bytes)))
     }
 
-    /// The next bytes, if they are here: what stands ahead of messages.
+    /// Takes the next `N` bytes if they have arrived. Used for the header of a stream.
     pub fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
         let taken = *self.held().first_chunk::<N>()?;
         drop(self.split(N));
@@ -72,7 +71,7 @@ impl FrameReader {
         self.held().len()
     }
 
-    /// Whether the stream could end here.
+    /// Whether no bytes are buffered, so that the stream may end here.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.held().is_empty()
@@ -95,8 +94,7 @@ impl FrameReader {
     }
 }
 
-/// The length that goes ahead of a message. Nothing when it does not fit, which no limit lets
-/// come to pass.
+/// The length prefix of a message. `None` on overflow, which the size limits prevent.
 pub(super) fn length(message: &Bytes) -> Option<Bytes> {
     let length = u32::try_from(message.len()).ok()?;
     Some(Bytes::copy_from_slice(&length.to_be_bytes()))
@@ -132,7 +130,7 @@ mod tests {
             while let Some(message) = reader.frame(LIMIT)? {
                 messages.push(message.to_vec());
             }
-            // What is held is less than one message: a promise takes no memory.
+            // Less than one message is buffered: a length prefix allocates nothing.
             assert!(reader.len() < LENGTH_BYTES + LIMIT);
         }
         Ok((messages, reader.len()))

@@ -30,64 +30,55 @@ use crate::options::WallClock;
 use crate::transport::Urgency;
 use crate::types::NodeId;
 
-/// The name that a joining node asks for. No certificate carries it: which node answers is not
-/// known ahead, that it is one of the cluster's the fingerprint says.
+/// The server name that a joining node sends. No certificate contains it: any node may respond, and
+/// the CA fingerprint authenticates the cluster.
 const ANY_NODE: &str = "join.tollbook.internal";
 
-/// Why a node could not ask to join.
+/// Why a join request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The name has no address, or not in time.
+    /// The name could not be resolved in time.
     #[error("cannot resolve `{address}`; give the `host:port` of a cluster node")]
     Address {
-        /// What was given.
         address: String,
     },
-    /// The connection broke after the request was on its way: it may have been carried out.
+    /// The connection failed after the request was sent, so it may have been processed.
     #[error("the connection to `{address}` failed: {reason}")]
     Broken {
-        /// Where.
         address: String,
-        /// What the transport says.
         reason: String,
     },
-    /// No answer in time. The request may have been carried out.
+    /// The response timed out. The request may have been processed.
     #[error("timed out waiting for a response from `{address}`")]
     Late {
-        /// Where.
         address: String,
     },
-    /// This end cannot be set up.
+    /// The local endpoint cannot be created.
     #[error("cannot create a socket to join the cluster: {reason}")]
     Local {
-        /// What the system or the library says.
         reason: String,
     },
-    /// The request is longer than a node takes.
+    /// The request exceeds the size limit.
     #[error("the request is {bytes} bytes long; the limit is {limit}")]
     TooLong {
-        /// How long it is.
         bytes: usize,
-        /// How long it may be.
         limit: usize,
     },
-    /// Nobody was sent anything: nobody answers, who answers is not of the cluster with this
-    /// fingerprint, or takes no joins.
+    /// The request was not delivered: the node does not respond, does not match the fingerprint, or
+    /// accepts no joins.
     #[error("cannot join through the node at `{address}`: {reason}")]
     Unreachable {
-        /// Where.
         address: String,
-        /// What the transport says.
         reason: String,
     },
 }
 
-/// What came of asking.
+/// The response to a join request, and its sender.
 #[derive(Clone, Debug)]
 pub struct Joined {
-    /// The answer, whatever it says.
+    /// The response body, which may be a rejection.
     pub answer: Bytes,
-    /// The authority that the fingerprint was of.
+    /// The CA that matches the fingerprint.
     pub authority: CaCertificate,
     /// The cluster of the node that answered.
     pub cluster: [u8; 16],
@@ -95,9 +86,8 @@ pub struct Joined {
     pub node: NodeId,
 }
 
-/// Asks a node of a cluster to be let in, from a socket of its own. Sends nothing before the
-/// other end has shown a certificate of the authority with this fingerprint. Must be polled on a
-/// tokio runtime.
+/// Sends a join request to a cluster node, from a new socket. Sends nothing until the node has
+/// presented a certificate from the CA with this fingerprint. Must be polled on a tokio runtime.
 ///
 /// Without a fingerprint any CA is accepted. The request must then hold no secret, and the caller
 /// must authenticate the answer and [`Joined::authority`] in another way.
@@ -231,7 +221,7 @@ fn find(shown: &[CertificateDer<'_>], fingerprint: Option<Fingerprint>) -> Optio
         .find(|authority| fingerprint.is_none_or(|wanted| authority.fingerprint() == wanted))
 }
 
-/// Trusts the authority that a token's fingerprint is of, and whom it has signed as a node.
+/// Accepts only a node certificate that is signed by the CA with this fingerprint.
 fn judge(
     fingerprint: Option<Fingerprint>,
     own: &CertificateDer<'_>,
@@ -249,7 +239,7 @@ fn judge(
     }
 }
 
-/// The node's end: one request, one answer.
+/// The server side of a join: one request and one response.
 pub(super) async fn answer(shared: &Arc<QuicShared>, connection: &Connection) {
     let address = connection.remote_address();
     let Some(hook) = &shared.on_join else {
@@ -267,7 +257,7 @@ pub(super) async fn answer(shared: &Arc<QuicShared>, connection: &Connection) {
         let mut reader = StreamReader::new(receive, &shared.budget);
         let request = reader.only(JOIN_REQUEST_BYTES_LIMIT).await?;
         let answer = hook(address, request);
-        // In a task: a token that is being used up must not stay half used when time runs out.
+        // Spawn a task, so that a timeout cannot cancel the hook while it consumes a token.
         let answer = shared.tasks.spawn(async move {
             let answer = answer.await;
             drop(permit);

@@ -21,16 +21,16 @@ use crate::certs::{ConnectionEnd, name_of};
 use crate::transport::{Addressee, LinkError};
 use crate::types::NodeId;
 
-/// A connection that a peer has greeted.
+/// An outgoing connection on which the peer's greeting has arrived.
 #[derive(Clone, Debug)]
 pub(super) struct Live {
     pub(super) connection: Connection,
-    /// Held by the link and by whatever runs on the connection. When the link has gone on to
-    /// another and the last stream has ended, the connection is closed.
+    /// Held by the link and by every stream. The connection is closed once the link has been
+    /// replaced and the last stream has ended.
     pub(super) used: mpsc::Sender<()>,
 }
 
-/// A connection, or why there is none.
+/// A connection, or the reason why dialling failed.
 type Dialled = Result<Live, Arc<str>>;
 
 #[derive(Debug, Default)]
@@ -39,10 +39,10 @@ pub(super) struct Links(Mutex<HashMap<NodeId, PeerLink>>);
 #[derive(Debug)]
 struct PeerLink {
     address: String,
-    /// What it was dialled with: another identity dials anew.
+    /// The TLS configuration used to dial. A new identity needs a new connection.
     tls: Arc<PeerTls>,
     state: LinkState,
-    /// How long the peer is left alone after the next failure.
+    /// The backoff after the next failure.
     back_off: Duration,
 }
 
@@ -64,7 +64,7 @@ enum Look {
 }
 
 impl Links {
-    /// What there is for a peer. Who is told to dial must: others wait for it.
+    /// Looks up the link to a peer. A caller that gets `Look::Dial` must dial: others wait for it.
     fn look(&self, to: &Addressee, tls: &Arc<PeerTls>) -> Result<Look, Arc<str>> {
         let mut links = self.0.lock();
         if links.len() >= LINKS_LIMIT && !links.contains_key(&to.node) {
@@ -97,12 +97,12 @@ impl Links {
             state: LinkState::Dialling(wait.clone()),
             back_off,
         };
-        // A connection that this one takes the place of ends with the last of its streams.
+        // The replaced connection, if any, closes when its last stream ends.
         links.insert(to.node, link);
         Ok(Look::Dial(done, wait))
     }
 
-    /// Notes how a dial ended, unless another has begun meanwhile.
+    /// Records the result of a dial, unless a newer dial has begun.
     fn settle(&self, node: NodeId, done: &watch::Sender<Option<Dialled>>, dialled: &Dialled) {
         let mut links = self.0.lock();
         let Some(link) = links.get_mut(&node) else {
@@ -142,8 +142,8 @@ pub(super) fn unreachable(to: &Addressee, reason: &str) -> LinkError {
     }
 }
 
-/// The connection to a peer, made if there is none. All who ask meanwhile share one attempt,
-/// which goes on when they give up.
+/// Returns the connection to a peer, and dials if there is none. Concurrent callers share one
+/// attempt, which continues even if they time out.
 pub(super) async fn connection(
     shared: &Arc<QuicShared>,
     to: &Addressee,
@@ -164,7 +164,7 @@ pub(super) async fn connection(
     };
     let dialled = match timeout_at(deadline, wait.wait_for(Option::is_some)).await {
         Ok(Ok(dialled)) => (*dialled).clone(),
-        // Its task ended with the transport.
+        // The dialling task stopped with the transport.
         Ok(Err(_)) => None,
         Err(_) => return Err(unreachable(to, "the connection attempt timed out")),
     };
@@ -201,7 +201,7 @@ async fn dial(
     done.send_replace(Some(dialled));
 }
 
-/// Tries each address of the name, which may have moved since the last time.
+/// Resolves the name again, since its addresses may have changed, and tries each address.
 async fn attempt(shared: &Arc<QuicShared>, tls: &Arc<PeerTls>, to: &Addressee) -> Dialled {
     let address = to.peer.peer_address.as_str();
     let addresses: Vec<_> = match timeout(DIAL_TIME, lookup_host(address)).await {
@@ -245,8 +245,8 @@ async fn handshake(
             );
         }
     };
-    // A dialer is done before the listener has seen its certificate: the greeting says that it
-    // was taken, and only what fails after it may have arrived.
+    // The dialer's handshake completes before the listener has verified its certificate. The
+    // greeting confirms acceptance, so only messages sent after it can have been delivered.
     let greeted = async {
         let mut greeting = connection.accept_uni().await?;
         let mut byte = [0];

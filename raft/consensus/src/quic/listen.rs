@@ -18,10 +18,10 @@ use crate::certs::{ConnectionEnd, key_of};
 use crate::transport::{Service, Urgency};
 use crate::types::NodeId;
 
-/// What a listener sends first, when it has taken a peer: the version of what follows.
+/// The first byte that a listener sends after it accepts a peer: the protocol version.
 pub(super) const GREETING: [u8; 1] = [1];
 
-/// Takes connections until the transport stops.
+/// Accepts connections until the transport stops.
 pub(super) async fn listen(shared: Arc<QuicShared>, endpoint: Endpoint, service: Arc<dyn Service>) {
     while let Some(Some(incoming)) = shared.stop.run_until_cancelled(endpoint.accept()).await {
         admit(&shared, incoming, &service);
@@ -29,8 +29,7 @@ pub(super) async fn listen(shared: Arc<QuicShared>, endpoint: Endpoint, service:
     endpoint.close(CLOSING, b"");
 }
 
-/// Says whether a stranger may take the time of a handshake. Nothing of it is known but where
-/// its first packet says that it comes from.
+/// Decides whether to start a handshake. Only the claimed source address is known so far.
 fn admit(shared: &Arc<QuicShared>, incoming: Incoming, service: &Arc<dyn Service>) {
     let proved = incoming.remote_address_validated();
     match shared.slots.take(incoming.remote_address().ip(), proved) {
@@ -40,12 +39,12 @@ fn admit(shared: &Arc<QuicShared>, incoming: Incoming, service: &Arc<dyn Service
             drop(tasks.spawn(greet(shared, incoming, slot, service)));
         }
         HandshakeAdmission::Prove => {
-            // An error says that it cannot be asked, and drops, which refuses it.
+            // If a retry is not possible, dropping the error refuses the connection.
             drop(incoming.retry());
         }
         HandshakeAdmission::Full => {
             add(&shared.counts.turned_away);
-            // An answer to an address that may be another's would be a favour to its enemies.
+            // Never respond to an unvalidated address: that would allow reflection attacks.
             if proved {
                 incoming.refuse();
             } else {
@@ -111,19 +110,19 @@ async fn greet(
 async fn say_greeting(connection: &Connection) -> Result<(), Lost> {
     let mut stream = connection.open_uni().await?;
     stream.write_all(&GREETING).await?;
-    // An error says that the connection has ended, which the next accept finds out.
+    // An error means that the connection has closed, which the next accept detects.
     drop(stream.finish());
     Ok(())
 }
 
-/// Takes a peer's streams until its connection ends.
+/// Accepts a peer's streams until its connection closes.
 async fn answer(
     shared: &Arc<QuicShared>,
     node: NodeId,
     connection: &Connection,
     service: &Arc<dyn Service>,
 ) {
-    // A dialer that gives streams up may open others while their calls run on.
+    // Limit running calls too: a dialer can abandon streams and open more while their calls run.
     let calls = usize::try_from(STREAMS_LIMIT).unwrap_or(usize::MAX);
     let calls = Arc::new(Semaphore::new(calls));
     while let Ok((send, receive)) = connection.accept_bi().await {
@@ -144,12 +143,12 @@ async fn answer(
 
 fn refuse(shared: &QuicShared, send: SendStream, mut receive: RecvStream, code: Code) {
     StreamWriter::new(send, Urgency::Usual).reset(code);
-    // An error says that the stream has ended already.
+    // An error means that the stream has already ended.
     drop(receive.stop(code.wire()));
     shared.refused_stream(code);
 }
 
-/// One stream of a peer. Whatever it holds, the connection and the others go on.
+/// Serves one stream. Invalid data affects neither the connection nor other streams.
 async fn stream(
     shared: Arc<QuicShared>,
     node: NodeId,
@@ -206,7 +205,7 @@ async fn call(
             );
         }
     };
-    // Runs to its end even when the dialer gives up: what it does must not stop half-way.
+    // Runs to completion even if the dialer gives up, because handlers are not cancel-safe.
     let answer = service.call(node, message).await;
     if answer.len() > limit(urgency) {
         writer.reset(Code::Gone);

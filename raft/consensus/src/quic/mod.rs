@@ -62,19 +62,19 @@ pub use self::frames::{FrameReader, FrameTooLong};
 pub use self::join::{JoinError, Joined, ask_to_join};
 pub use self::shared::QuicStats;
 
-/// Answers a request to join. Whoever sends it has shown nothing; the address may not be its own
-/// for long. Runs to its end, however long the asker waits.
+/// Handles a join request. The sender is not authenticated, and its address may be only temporary.
+/// The future runs to completion even if the sender stops waiting.
 pub type JoinHook = Arc<dyn Fn(SocketAddr, Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
 
-/// What the transport is made from.
+/// The configuration of the QUIC transport.
 pub struct QuicSettings {
-    /// Where to listen, over UDP.
+    /// The UDP address to listen on.
     pub listen: SocketAddr,
-    /// What this node shows.
+    /// The certificate that this node presents, its key, and the trusted CAs.
     pub identity: PeerIdentity,
-    /// Against which certificates are held.
+    /// The clock for checking certificate validity.
     pub clock: WallClock,
-    /// Takes requests to join. Without it, nobody is asked in.
+    /// Handles join requests. If `None`, they are rejected.
     pub on_join: Option<JoinHook>,
 }
 
@@ -87,33 +87,29 @@ impl fmt::Debug for QuicSettings {
     }
 }
 
-/// Why there is no transport.
+/// Why the transport cannot be created or reconfigured.
 #[derive(Debug, thiserror::Error)]
 pub enum QuicError {
-    /// The identity is of another node or cluster.
+    /// The identity belongs to another node or cluster.
     #[error("the certificate is for node {given} or for another cluster; this is node {node}")]
     AnotherNode {
         /// This node.
         node: NodeId,
-        /// Whose it is.
+        /// The node in the given identity.
         given: NodeId,
     },
-    /// The address is taken, not this machine's, or not allowed.
+    /// The address is in use, not local, or not permitted.
     #[error("cannot listen for peers on UDP `{address}`; is another node running there?")]
     Bind {
-        /// Where.
         address: SocketAddr,
-        /// What the system says.
         #[source]
         source: io::Error,
     },
-    /// The certificates cannot be used.
     #[error("the node's certificates cannot be used")]
     Certificate(#[from] CertError),
     /// TLS cannot be set up from the certificates.
     #[error("cannot set up TLS: {reason}")]
     Tls {
-        /// What the library says.
         reason: String,
     },
 }
@@ -131,13 +127,13 @@ impl From<PeerTlsError> for QuicError {
     }
 }
 
-/// Peers over QUIC.
+/// The QUIC peer transport.
 pub struct Quic {
     shared: Arc<QuicShared>,
     address: SocketAddr,
-    /// What [`PeerTransport::serve`] takes.
+    /// Consumed by [`PeerTransport::serve`].
     socket: Mutex<Option<(UdpSocket, EndpointConfig)>>,
-    /// Stops the tasks with the transport.
+    /// Stops the tasks when the transport is dropped.
     _stop: DropGuard,
 }
 
@@ -150,10 +146,10 @@ impl fmt::Debug for Quic {
 }
 
 impl Quic {
-    /// Takes the port, and nothing from it until [`PeerTransport::serve`]. Needs no runtime.
+    /// Binds the port, but reads nothing until [`PeerTransport::serve`]. Needs no runtime.
     ///
     /// # Errors
-    /// When the port is not to be had, or the identity is none that TLS takes.
+    /// When the port cannot be bound, or the identity cannot be used for TLS.
     pub fn bind(settings: QuicSettings) -> Result<Arc<Self>, QuicError> {
         let QuicSettings {
             listen,
@@ -173,7 +169,7 @@ impl Quic {
         let mut listens = ServerConfig::with_crypto(crypto);
         listens
             .transport_config(Arc::new(tls::listener_transport()))
-            // A node stays where it is, or is dialled anew.
+            // No connection migration: a node whose address changes must dial again.
             .migration(false)
             .max_incoming(INCOMING_LIMIT)
             .incoming_buffer_size(INCOMING_BYTES_LIMIT)
@@ -194,19 +190,19 @@ impl Quic {
         self.serve(Arc::new(JoinsOnly));
     }
 
-    /// Where it listens, with the port that the system has chosen.
+    /// The listening address, with the port that the system assigned.
     #[must_use]
     pub const fn local_address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Shows another certificate, or trusts other authorities, from the next handshake on. Calls
-    /// dial anew; connections stay for what runs on them, unless they rest on a certificate that
-    /// is no longer trusted. The keys by which peers know that this node has restarted stay those
-    /// of the identity it was bound with.
+    /// Uses a new certificate or new trusted CAs from the next handshake on. New calls dial again.
+    /// Existing connections stay open for their streams, unless their certificate is no longer
+    /// trusted. The stateless reset keys, which let peers detect a restart, remain those of the
+    /// original identity.
     ///
     /// # Errors
-    /// When it is another node's, or none that TLS takes: the one before stays.
+    /// When the identity is another node's, or cannot be used for TLS. The old one stays active.
     pub fn set_identity(&self, identity: PeerIdentity) -> Result<(), QuicError> {
         let before = self.shared.current();
         let node = before.identity.node();
@@ -224,19 +220,19 @@ impl Quic {
         Ok(())
     }
 
-    /// What this node shows at present.
+    /// The identity that this node currently presents.
     #[must_use]
     pub fn identity(&self) -> Arc<PeerIdentity> {
         Arc::clone(&self.shared.current().identity)
     }
 
-    /// When the certificate that this node shows ends.
+    /// When this node's current certificate expires.
     #[must_use]
     pub fn expires(&self) -> Micros {
         self.shared.current().identity.expires()
     }
 
-    /// How often what has happened.
+    /// The transport's event counters.
     #[must_use]
     pub fn stats(&self) -> QuicStats {
         self.shared.stats()
@@ -377,9 +373,9 @@ fn heard(connection: &quinn::Connection) -> u64 {
     connection.stats().udp_rx.datagrams
 }
 
-/// An answer is late. From a peer that lives, packets came meanwhile, acknowledgements at the
-/// least: then it is slow, and closing would break what else is on its way. If none came, the
-/// connection is dead, and the next message dials anew instead of waiting for it to time out.
+/// Handles a response timeout. A live peer has sent at least acknowledgements meanwhile, so it is
+/// only slow, and closing would break other in-flight messages. If no packet arrived, closes the
+/// dead connection, so that the next message dials again without waiting for the idle timeout.
 fn late(
     shared: &QuicShared,
     to: &Addressee,

@@ -28,20 +28,20 @@ use crate::certs::ConnectionEnd;
 use crate::options::WallClock;
 use crate::types::NodeId;
 
-/// How often what has happened since the transport was made.
+/// Event counts since the transport was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QuicStats {
-    /// Connections to peers that came to be.
+    /// Outgoing connections established.
     pub dialled: u64,
-    /// Attempts at one that failed.
+    /// Failed attempts to connect to a peer.
     pub dials_failed: u64,
-    /// Connections from peers that came to be.
+    /// Incoming peer connections established.
     pub accepted: u64,
-    /// Connections from peers or strangers that were refused or did not come to be.
+    /// Incoming connections that were rejected or failed.
     pub refused: u64,
-    /// First packets that were turned away because a limit was reached.
+    /// Connection attempts dropped before the handshake because a limit was reached.
     pub turned_away: u64,
-    /// Streams of peers that were ended because of what they held, or of a limit.
+    /// Peer streams closed because of an invalid message or a limit.
     pub streams_refused: u64,
     /// Connections that were closed because they were silent when an answer was due.
     pub silent: u64,
@@ -62,7 +62,7 @@ pub(super) fn add(count: &AtomicU64) {
     count.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Where the transport runs, from when it serves.
+/// The endpoint and runtime of a transport that has started serving.
 #[derive(Debug)]
 pub(super) struct RunningEndpoint {
     pub(super) endpoint: Endpoint,
@@ -70,7 +70,7 @@ pub(super) struct RunningEndpoint {
 }
 
 pub(super) struct QuicShared {
-    /// Connections watch it, to see whether they may stay.
+    /// Connections watch this to verify their certificates again after a change.
     pub(super) tls: watch::Sender<Arc<PeerTls>>,
     pub(super) clock: WallClock,
     pub(super) on_join: Option<JoinHook>,
@@ -83,7 +83,7 @@ pub(super) struct QuicShared {
     pub(super) joins: Arc<Semaphore>,
     pub(super) slots: Arc<Slots>,
     pub(super) peers: PeerConnections,
-    /// Keeps the key of retry tokens when the identity changes.
+    /// Reused when the identity changes, so that the retry token key stays the same.
     listens: Mutex<ServerConfig>,
 }
 
@@ -119,7 +119,7 @@ impl QuicShared {
         self.listens.lock().clone()
     }
 
-    /// Handshakes use another identity from here on.
+    /// Uses a new identity for all later handshakes.
     pub(super) fn replace(&self, tls: PeerTls) {
         let mut listens = self.listens.lock();
         listens.crypto = Arc::<quinn::crypto::rustls::QuicServerConfig>::clone(&tls.listen);
@@ -130,7 +130,7 @@ impl QuicShared {
         self.tls.send_replace(Arc::new(tls));
     }
 
-    /// Runs a task where the transport runs. Nothing when it does not.
+    /// Spawns a task on the transport's runtime. Does nothing if the transport is not serving yet.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(running) = self.running.get() {
             drop(self.tasks.spawn_on(task, &running.handle));
@@ -147,7 +147,7 @@ impl QuicShared {
 
     pub(super) fn refused(&self, address: IpAddr, why: &str) {
         add(&self.counts.refused);
-        // A stranger can cause as many of these as it likes.
+        // Debug level, because an unauthenticated client can trigger this at will.
         debug!(%address, why, "rejected a connection");
     }
 
@@ -169,9 +169,9 @@ pub(super) fn close(connection: &Connection, code: Code) {
     connection.close(code.wire(), b"");
 }
 
-/// Ends a connection when its peer's certificate lapses (at its end, or when the authority that
-/// signed it is no longer trusted), and when nobody uses it who once could: that is when the
-/// channel's senders are gone. Without one, the dialer says when it ends.
+/// Closes a connection when its peer's certificate expires or its CA is no longer trusted. Also
+/// closes it when all senders of `users` are dropped. If `users` is `None`, the dialer decides when
+/// the connection is no longer needed.
 pub(super) async fn guard(
     shared: Arc<QuicShared>,
     connection: Connection,
@@ -182,7 +182,7 @@ pub(super) async fn guard(
 ) {
     let mut identities = shared.tls.subscribe();
     loop {
-        // Ahead of the first wait, too: the identity may have changed since the handshake.
+        // Check before the first wait too: the identity may have changed since the handshake.
         if !shared.current().still_trusts(&certificate, role) {
             warn!(
                 node,
@@ -205,18 +205,18 @@ pub(super) async fn guard(
 
 async fn unused(users: &mut Option<mpsc::Receiver<()>>) {
     match users {
-        // Nothing is ever sent: it comes back when all senders are gone.
+        // Nothing is ever sent, so this returns when all senders are dropped.
         Some(users) => while users.recv().await.is_some() {},
         None => std::future::pending().await,
     }
 }
 
-/// The connections that peers have dialled.
+/// Incoming connections, by peer.
 #[derive(Debug, Default)]
 pub(super) struct PeerConnections(Mutex<HashMap<NodeId, VecDeque<Connection>>>);
 
 impl PeerConnections {
-    /// Takes one more. The oldest goes when there are too many: it is likely the one that is dead.
+    /// Adds a connection. Over the limit, closes the oldest, which is the most likely to be dead.
     pub(super) fn add(&self, node: NodeId, connection: Connection) {
         let mut peers = self.0.lock();
         let own = peers.entry(node).or_default();
@@ -229,7 +229,7 @@ impl PeerConnections {
         }
     }
 
-    /// Forgets one that has ended.
+    /// Removes a connection that has closed.
     pub(super) fn remove(&self, node: NodeId, connection: &Connection) {
         let mut peers = self.0.lock();
         if let Some(own) = peers.get_mut(&node) {
@@ -241,7 +241,7 @@ impl PeerConnections {
     }
 }
 
-/// The handshakes that are under way, by where they come from.
+/// The number of handshakes in progress, by source address.
 #[derive(Debug, Default)]
 pub(super) struct Slots(Mutex<HashMap<IpAddr, usize>>);
 
@@ -249,7 +249,7 @@ pub(super) struct Slots(Mutex<HashMap<IpAddr, usize>>);
 #[derive(Debug)]
 pub(super) enum HandshakeAdmission {
     Free(HandshakePermit),
-    /// Once the dialer has shown that its address is its own.
+    /// The dialer must first pass address validation.
     Prove,
     Full,
 }
@@ -273,7 +273,7 @@ impl Slots {
     }
 }
 
-/// A handshake's place, given back on drop.
+/// A handshake slot, released on drop.
 #[derive(Debug)]
 pub(super) struct HandshakePermit {
     slots: Arc<Slots>,
@@ -292,7 +292,7 @@ impl Drop for HandshakePermit {
     }
 }
 
-/// The code of an orderly end, for the endpoint as a whole.
+/// The close code for a graceful shutdown of the endpoint.
 pub(super) const CLOSING: VarInt = Code::Closing.wire();
 
 #[cfg(test)]

@@ -18,17 +18,16 @@ use super::links::Live;
 use super::shared::QuicShared;
 use crate::transport::{CHANNEL_MESSAGES, Channel, Urgency};
 
-/// What a listener sends ahead of a channel's messages: that it has taken it.
+/// The byte with which a listener accepts a channel, before any messages.
 const TAKEN: u8 = 1;
 
-/// What a stream is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StreamKind {
     Call,
     Channel,
 }
 
-/// A stream's first two bytes: what it is for, and how urgent. The listener answers as urgently.
+/// A stream's first two bytes: its kind and urgency. The response has the same urgency.
 pub(super) type StreamPreamble = (StreamKind, Urgency);
 
 fn write_opening((kind, urgency): StreamPreamble) -> [u8; 2] {
@@ -59,7 +58,7 @@ fn read_opening([kind, urgency]: [u8; 2]) -> Option<StreamPreamble> {
     Some((kind, urgency))
 }
 
-/// Bytes of one message of an urgency.
+/// The maximum message size for an urgency.
 pub(super) const fn limit(urgency: Urgency) -> usize {
     match urgency {
         Urgency::Bulk => BULK_BYTES_LIMIT,
@@ -76,12 +75,12 @@ const fn priority(urgency: Urgency) -> i32 {
     }
 }
 
-/// Why nothing more is read.
+/// Why reading from a stream failed.
 #[derive(Debug)]
 pub(super) enum ReadFailure {
-    /// The peer or the connection has ended it.
+    /// The peer reset the stream, or the connection was lost.
     Lost(Lost),
-    /// What it sends is against the rules.
+    /// This node rejects the data, because it is invalid or exceeds a limit.
     Refused(Code),
 }
 
@@ -101,7 +100,7 @@ impl From<ReadFailure> for Lost {
     }
 }
 
-/// The reading end of a stream. Every read may be given up and begun again.
+/// The reading end of a stream. All reads are cancel-safe.
 pub(super) struct StreamReader {
     stream: RecvStream,
     frames: FrameReader,
@@ -123,7 +122,7 @@ impl StreamReader {
         read_opening(self.bytes().await?).ok_or(ReadFailure::Refused(Code::Malformed))
     }
 
-    /// The next bytes that are no message.
+    /// Reads `N` bytes that have no length prefix.
     pub(super) async fn bytes<const N: usize>(&mut self) -> Result<[u8; N], ReadFailure> {
         loop {
             if let Some(bytes) = self.frames.take() {
@@ -135,7 +134,7 @@ impl StreamReader {
         }
     }
 
-    /// The next message, or nothing at the stream's end.
+    /// The next message, or `None` at the end of the stream.
     pub(super) async fn frame(&mut self, limit: usize) -> Result<Option<Bytes>, ReadFailure> {
         loop {
             if let Some(message) = self.frames.frame(limit)? {
@@ -151,8 +150,8 @@ impl StreamReader {
         }
     }
 
-    /// One message and the end. quinn ends a stream in order when whoever writes it is dropped,
-    /// so only a message of full length that ends where the stream does is one.
+    /// Reads exactly one message, followed by the end of the stream. quinn also finishes a stream
+    /// cleanly when its writer is dropped, so the length must be checked too.
     pub(super) async fn only(&mut self, limit: usize) -> Result<Bytes, ReadFailure> {
         let message = self.frame(limit).await?;
         let message = message.ok_or(ReadFailure::Refused(Code::Malformed))?;
@@ -163,11 +162,11 @@ impl StreamReader {
     }
 
     pub(super) fn stop(&mut self, code: Code) {
-        // An error says that the stream has ended already.
+        // An error means that the stream has already ended.
         drop(self.stream.stop(code.wire()));
     }
 
-    /// Takes more, or says that there is no more.
+    /// Reads more chunks. Returns false at the end of the stream.
     async fn fill(&mut self) -> Result<bool, ReadFailure> {
         let mut chunks: [Bytes; READ_CHUNKS] = Default::default();
         let read = self.stream.read_chunks(&mut chunks).await;
@@ -181,7 +180,7 @@ impl StreamReader {
         Ok(true)
     }
 
-    /// Counts what is held of a long message against what all streams may hold.
+    /// Charges the buffered part of a long message to the budget shared by all streams.
     fn count(&mut self) -> Result<(), ReadFailure> {
         let units = self.frames.len() / MESSAGE_BYTES_FREE;
         let counted = self
@@ -202,7 +201,7 @@ impl StreamReader {
         Ok(())
     }
 
-    /// A long message stays counted for as long as it is kept.
+    /// A long message stays charged to the budget until it is dropped.
     fn with_count(&mut self, message: Bytes) -> Bytes {
         match self.counted.take() {
             None => message,
@@ -225,8 +224,8 @@ impl AsRef<[u8]> for BudgetedMessage {
     }
 }
 
-/// The writing end of a stream, which is broken off when it is dropped unfinished: quinn would
-/// end it as if all had been said.
+/// The writing end of a stream. Dropping it unfinished resets the stream; quinn alone would finish
+/// it as if it were complete.
 pub(super) struct StreamWriter(Option<SendStream>);
 
 impl Drop for StreamWriter {
@@ -237,7 +236,7 @@ impl Drop for StreamWriter {
 
 impl StreamWriter {
     pub(super) fn new(stream: SendStream, urgency: Urgency) -> Self {
-        // An error says that the stream has ended already, which writing to it finds out.
+        // An error means that the stream has already ended, which the next write detects.
         drop(stream.set_priority(priority(urgency)));
         Self(Some(stream))
     }
@@ -249,7 +248,7 @@ impl StreamWriter {
         }
     }
 
-    /// Says that all was said. Gives back the stream, whose life keeps the connection's.
+    /// Finishes the stream and returns it. Holding the stream keeps the connection open.
     pub(super) fn finish(&mut self) -> Option<SendStream> {
         let mut stream = self.0.take()?;
         stream.finish().ok()?;
@@ -258,13 +257,13 @@ impl StreamWriter {
 
     pub(super) fn reset(&mut self, code: Code) {
         if let Some(mut stream) = self.0.take() {
-            // An error says that the stream has ended already.
+            // An error means that the stream has already ended.
             drop(stream.reset(code.wire()));
         }
     }
 }
 
-/// Sends a message as the only one.
+/// Sends `ahead` and one message, then finishes the stream.
 pub(super) async fn say(
     writer: &mut StreamWriter,
     ahead: &[u8],
@@ -279,12 +278,12 @@ pub(super) async fn say(
         .ok_or_else(|| Lost::new("the stream has ended"))
 }
 
-/// How far a call came before it failed.
+/// Whether a failed call may have been delivered.
 #[derive(Debug)]
 pub(super) enum CallFailure {
-    /// Not all of it was sent: nobody has it.
+    /// The message was not delivered.
     Unsent(Lost),
-    /// It may have arrived.
+    /// The message may have been delivered.
     Sent(Lost),
 }
 
@@ -313,7 +312,7 @@ pub(super) async fn call(
     })
 }
 
-/// The dialer's end of a channel, once the listener has taken it.
+/// Opens a channel as the dialer, and waits until the listener accepts it.
 pub(super) async fn open(
     shared: &Arc<QuicShared>,
     live: &Live,
@@ -330,7 +329,7 @@ pub(super) async fn open(
     Ok(pump(shared, writer, reader, urgency, Some(&live.used)))
 }
 
-/// The listener's end of a channel.
+/// Accepts a channel as the listener.
 pub(super) async fn take(
     shared: &Arc<QuicShared>,
     mut writer: StreamWriter,
@@ -363,8 +362,8 @@ fn pump(
     Channel { send, receive }
 }
 
-/// From the channel to the stream, until either ends. What the channel holds then is lost with
-/// the connection; what it held when its sender was dropped is sent.
+/// Copies messages from the channel to the stream until either ends. Queued messages are lost if
+/// the connection fails, but are still sent if the channel's sender is dropped.
 async fn write_all(
     mut writer: StreamWriter,
     mut outbound: mpsc::Receiver<Bytes>,
@@ -378,12 +377,12 @@ async fn write_all(
     loop {
         let count = tokio::select! {
             biased;
-            // The peer does not read on, or is lost. Whoever sends sees the channel closed.
+            // The peer stopped reading or is lost. Senders see a closed channel.
             _ = &mut stopped => return,
             count = outbound.recv_many(&mut messages, WRITE_MESSAGES) => count,
         };
         if count == 0 {
-            // The stream is kept until all of it has arrived: with it goes the connection.
+            // Hold the stream until all data is acknowledged: dropping it may close the connection.
             let _kept = writer.finish();
             drop(stopped.await);
             return;
@@ -409,7 +408,7 @@ async fn write_all(
     }
 }
 
-/// From the stream to the channel, until either ends.
+/// Copies messages from the stream to the channel until either ends.
 async fn read_all(
     shared: Arc<QuicShared>,
     mut reader: StreamReader,
@@ -427,7 +426,7 @@ async fn read_all(
         };
         match frame {
             Ok(Some(message)) => {
-                // The loop finds out that nobody takes it.
+                // If the receiver is gone, the next iteration detects it.
                 drop(inbound.send(message).await);
             }
             Ok(None) | Err(ReadFailure::Lost(_)) => return,

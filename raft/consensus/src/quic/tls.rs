@@ -29,9 +29,9 @@ use crate::options::WallClock;
 use crate::transport::Addressee;
 use crate::types::NodeId;
 
-/// What peers speak.
+/// The ALPN protocol between members.
 pub(super) const PEER: &[u8] = b"tollbook-peer/1";
-/// What a node that joins speaks.
+/// The ALPN protocol of a joining node.
 pub(super) const JOIN: &[u8] = b"tollbook-join/1";
 
 /// Why TLS cannot be set up from an identity.
@@ -47,7 +47,7 @@ pub(super) enum PeerTlsError {
     Verifier(#[from] VerifierBuilderError),
 }
 
-/// What handshakes use from when an identity is set until it is replaced.
+/// The TLS configuration for one identity.
 pub(super) struct PeerTls {
     pub(super) identity: Arc<PeerIdentity>,
     pub(super) dial: quinn::ClientConfig,
@@ -63,10 +63,10 @@ impl fmt::Debug for PeerTls {
     }
 }
 
-/// Who is at the other end of a connection that was dialled to here.
+/// The client of an incoming connection.
 #[derive(Debug)]
 pub(super) enum Who {
-    /// A node that wants to join: it has shown nothing.
+    /// An unauthenticated node that wants to join.
     Joins,
     /// A node of this cluster.
     Peer(NodeId, CertificateDer<'static>),
@@ -99,8 +99,8 @@ impl PeerTls {
         let mut dial = quinn::ClientConfig::new(Arc::new(dial));
         dial.transport_config(Arc::new(dialer_transport()));
 
-        // TLS asks for a certificate before it knows which protocol it will be; whether one must
-        // be there is checked when it does, before anything is read.
+        // TLS requests a certificate before it knows the protocol. `dialer` checks whether one is
+        // required, before anything is read.
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .allow_unauthenticated()
             .build()?;
@@ -122,7 +122,7 @@ impl PeerTls {
         })
     }
 
-    /// Who has dialled. TLS has checked a certificate if there is one.
+    /// Identifies the client. TLS has already verified its certificate, if it presented one.
     pub(super) fn dialer(&self, connection: &Connection) -> Result<Who, Code> {
         let certificate = certificate(connection);
         match (protocol(connection).as_deref(), certificate) {
@@ -138,9 +138,9 @@ impl PeerTls {
         }
     }
 
-    /// Whether a connection has reached `node`. TLS has checked the name that was asked for; this
-    /// holds its certificate to the one form, as the listener does, and to the key that the member
-    /// is known by.
+    /// Checks that a connection has reached the node `to`. TLS has verified the server name. This
+    /// also requires the name's canonical form, as the listener does, and the member's registered
+    /// key.
     pub(super) fn listener(
         &self,
         connection: &Connection,
@@ -161,7 +161,7 @@ impl PeerTls {
         }
     }
 
-    /// Whether a certificate that was good once still is.
+    /// Whether a previously accepted certificate is still valid and trusted.
     pub(super) fn still_trusts(
         &self,
         certificate: &CertificateDer<'_>,
@@ -183,13 +183,13 @@ pub(super) fn client(
         .with_protocol_versions(&[&TLS13])
 }
 
-/// The protocol that was agreed on.
+/// The negotiated ALPN protocol.
 fn protocol(connection: &Connection) -> Option<Vec<u8>> {
     let data = connection.handshake_data()?;
     data.downcast::<HandshakeData>().ok()?.protocol
 }
 
-/// What the other end has shown, its own certificate first.
+/// The peer's certificate chain, end-entity certificate first.
 pub(super) fn chain(connection: &Connection) -> Vec<CertificateDer<'static>> {
     connection
         .peer_identity()
@@ -231,12 +231,12 @@ fn transport() -> TransportConfig {
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
         .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
         .send_window(u64::from(CONNECTION_WINDOW))
-        // Nothing here fits in a packet for sure, and nothing may be lost.
+        // Disable datagrams: no message is sure to fit in one, and none may be lost.
         .datagram_receive_buffer_size(None);
     transport
 }
 
-/// A listener opens one stream, to greet.
+/// A listener may open only one stream, for its greeting.
 pub(super) fn dialer_transport() -> TransportConfig {
     let mut transport = transport();
     transport
@@ -245,7 +245,7 @@ pub(super) fn dialer_transport() -> TransportConfig {
     transport
 }
 
-/// A dialer opens all others.
+/// A dialer may open only bidirectional streams.
 pub(super) fn listener_transport() -> TransportConfig {
     let mut transport = transport();
     transport
@@ -254,8 +254,8 @@ pub(super) fn listener_transport() -> TransportConfig {
     transport
 }
 
-/// What makes a node that has restarted tell its peers so: it knows its old connections' ids, and
-/// signs the resets that peers have been told to believe, with keys that it had before.
+/// Derives the connection ID and stateless reset keys from the node's key. After a restart the node
+/// thus recognizes its old connection IDs, and sends resets that its peers accept.
 pub(super) fn endpoint(key: &PeerKey) -> EndpointConfig {
     let ids = key.derive("tollbook peer connection ids v1");
     let (ids, _) = ids.split_first_chunk::<8>().unwrap_or((&[0; 8], &[]));
@@ -282,7 +282,7 @@ impl HmacKey for ResetKey {
 
     fn verify(&self, data: &[u8], signature: &[u8]) -> Result<(), CryptoError> {
         let found: [u8; 32] = signature.try_into().map_err(|_| CryptoError)?;
-        // Of blake3's own kind, whose comparison takes the same time for all.
+        // Comparing `blake3::Hash` values takes constant time.
         if blake3::keyed_hash(&self.0, data) == blake3::Hash::from_bytes(found) {
             Ok(())
         } else {

@@ -201,7 +201,7 @@ fn messages() -> Vec<(String, Bytes)> {
     asked.chain(answered).collect()
 }
 
-/// Writes what was read again: the only equality that counts on a wire.
+/// Decodes a message and encodes it again, so that tests can compare bytes.
 fn again(name: &str, message: &Bytes) -> Result<Bytes, StoredBytesError> {
     if name.starts_with("answer") {
         PeerAnswer::decode(message).map(|(header, answer)| answer.encode(&header))
@@ -250,7 +250,7 @@ fn a_changed_byte_and_a_cut_are_seen() {
     }
 }
 
-/// With its check made right again a changed message may be another one, but never a crash.
+/// With a recomputed checksum, a changed message may decode as another one, but never panics.
 #[test]
 fn a_changed_byte_under_a_right_check_reads_as_itself_or_not_at_all() {
     for (name, message) in messages() {

@@ -1,4 +1,5 @@
-//! A machine with a twin for a disk, that lives, dies, and remembers what it was told.
+//! A test node on a simulated disk. It runs, crashes and restarts, and records what it
+//! acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,12 +15,12 @@ use tollbook_state::command::{Command, Genesis, Micros, ServerId, ServerPut, Ups
 use tollbook_state::{CommandResult, Sealed, State};
 use tollbook_storage::{Crash, Disk, Engine, Memory};
 
-/// How a life ended.
+/// How one run of the node ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The disk failed.
     Died,
-    /// It ended when it was asked to.
+    /// It shut down on request.
     Orderly,
 }
 
@@ -27,7 +28,7 @@ pub(crate) struct Machine {
     disk: Disk,
     boot: u64,
     clock: Arc<AtomicU64>,
-    /// Record index → a text that the record there holds, of all that was acknowledged.
+    /// For each acknowledged record index, a text that the record must contain.
     acknowledged: BTreeMap<u64, String>,
     /// The largest checkpoint that was offered for signing.
     signed: Option<MaxSigned>,
@@ -37,7 +38,8 @@ pub(crate) struct Machine {
     exercised: Exercised,
 }
 
-/// What the lives so far came past. A sweep that misses one of these shows nothing about it.
+/// Counts the code paths that the runs have exercised. A sweep that misses one proves nothing about
+/// it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Exercised {
     pub(crate) state_flushes: u64,
@@ -46,7 +48,7 @@ pub(crate) struct Exercised {
     pub(crate) purged_logs: u64,
 }
 
-/// Half an hour an entry: segments last three entries.
+/// The clock advances 25 minutes per entry, so a segment lasts three entries.
 const TICK_US: u64 = 1_500_000_000;
 
 impl Machine {
@@ -63,7 +65,7 @@ impl Machine {
         }
     }
 
-    /// A machine whose clock is ahead: it makes other records.
+    /// A machine whose clock is ahead, so that it produces different records.
     pub(crate) fn at(ahead: u64) -> Self {
         let machine = Self::new();
         machine.clock.fetch_add(ahead, Ordering::Relaxed);
@@ -74,19 +76,19 @@ impl Machine {
         self.signed
     }
 
-    /// Frames in the book.
+    /// The number of frames in the audit log.
     pub(crate) fn frames(&self) -> u64 {
         let tail = Memory::open(&self.disk).unwrap().segment_tail();
         tail.map_or(0, |tail| tail.frame_no + 1)
     }
 
-    /// Somebody puts the other machine's segments in the place of this one's.
+    /// Replaces this machine's segments with those of `other`.
     pub(crate) fn take_book_of(&self, other: &Self) {
         let theirs = other.disk.segments();
         self.disk.edit_segments(|ours| *ours = theirs);
     }
 
-    /// Why the machine does not start.
+    /// Starts the node, which must fail, and returns the error.
     pub(crate) fn start_error(&mut self, max_signed: Option<MaxSigned>) -> StartError {
         self.boot += 1;
         let mut options = self.options(&Arc::default());
@@ -111,7 +113,7 @@ impl Machine {
         self.disk.steps()
     }
 
-    /// A life whose `step`-th write finds no power.
+    /// Runs the node, and loses power at its `step`-th write.
     pub(crate) fn live_until(&mut self, step: u64) -> Outcome {
         self.disk.fail_at(step);
         self.live()
@@ -189,13 +191,13 @@ impl Machine {
         options.on_frames = Some(Arc::new(move |index, made: &[Frame]| {
             let hashes: Vec<_> = made.iter().map(|frame| frame.hash).collect();
             let mut frames = frames.lock().unwrap();
-            // An entry that was never acknowledged may give its index to another.
+            // The index of an unacknowledged entry may be reused.
             frames.insert(index, hashes);
         }));
         options
     }
 
-    /// A little of everything, some of it at once.
+    /// Commits a mix of commands, some of them concurrently.
     async fn work(&mut self, cluster: &Cluster) {
         if cluster.read(|state| state.head().is_none()) {
             let genesis = Genesis {
@@ -244,7 +246,7 @@ impl Machine {
         assert_eq!(cluster.stats().refused, 10);
     }
 
-    /// What the engine holds at the end of an orderly life is the state that the node had.
+    /// Checks after a graceful shutdown that the stored rows equal the node's in-memory state.
     fn check_rows(&self, cluster: &Cluster) {
         if self.disk.is_dead() {
             return;
@@ -281,7 +283,7 @@ impl Machine {
         self.served += 1;
     }
 
-    /// What was offered is signed at once: the log must never again end before it.
+    /// Treats an offered seal as signed: the log must never again end before it.
     fn note_signed(&mut self, sealed: &Option<Sealed>) {
         let Some(Sealed { size, root, .. }) = *sealed else {
             return;
@@ -291,7 +293,7 @@ impl Machine {
         }
     }
 
-    /// Every acknowledged record is where it was said to be.
+    /// Checks that every acknowledged record is at its reported index.
     fn check_records(&self, cluster: &Cluster) {
         let records = self.records();
         let size = cluster.read(|state| state.head().map_or(0, |head| head.size()));
@@ -305,7 +307,8 @@ impl Machine {
         }
     }
 
-    /// The book is one chain without a gap, holds what was acknowledged, and is what was signed.
+    /// Checks that the audit log is one unbroken chain, has all acknowledged records, and matches
+    /// the signed root.
     pub(crate) fn check_book(&self) {
         let records = self.records();
         assert!(self.served > 0);
@@ -336,7 +339,7 @@ impl Machine {
             })
     }
 
-    /// All records, through a walk that checks the chain.
+    /// Reads all records, and verifies the hash chain.
     fn records(&self) -> Vec<String> {
         let mut records = Vec::new();
         let mut chain = [0; 32];
@@ -365,7 +368,7 @@ impl Machine {
     }
 }
 
-/// Time passes when all wait.
+/// A runtime with a paused clock, which advances when all tasks are idle.
 pub(crate) fn runtime() -> Runtime {
     Builder::new_current_thread()
         .enable_time()

@@ -1,4 +1,4 @@
-//! A cluster of cosigners: a network and disks in memory, and what every one of them has signed.
+//! A cluster of cosigners with an in-memory network and disks, which records every signature.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,7 +21,7 @@ use tollbook_state::command::Micros;
 
 pub(crate) const ORIGIN: &str = "acme.example/tollbook/c1";
 
-/// The wire's first two bytes, spelled again on purpose: `FORMAT.md` has them.
+/// The first two bytes of each message, deliberately duplicated from `FORMAT.md`.
 pub(crate) const COSIGN: [u8; 2] = [1, 1];
 pub(crate) const KEEP: [u8; 2] = [1, 2];
 pub(crate) const BEHIND: [u8; 2] = [1, 16];
@@ -50,14 +50,14 @@ pub(crate) fn checkpoint(size: u64, root: Root) -> Checkpoint {
     }
 }
 
-/// The root that the cluster's book has at a size.
+/// The root of the cluster's audit log at a size.
 pub(crate) fn root(size: u64) -> Root {
     let mut root = [0x11; 32];
     root[..8].copy_from_slice(&size.to_be_bytes());
     root
 }
 
-/// The root that a damaged book has there.
+/// The root of a diverged audit log at a size.
 pub(crate) fn wrong_root(size: u64) -> Root {
     let mut root = root(size);
     root[31] = 0x22;
@@ -90,14 +90,14 @@ impl Chance {
     }
 }
 
-/// What outlives a node's restart.
+/// The data that survives a node's restart.
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) promises: Vec<(u64, Root)>,
     pub(crate) notes: BTreeMap<u64, String>,
     pub(crate) divergence: Option<Divergence>,
     pub(crate) fails: bool,
-    /// Milliseconds that a write takes, half of them before it is there.
+    /// Milliseconds that a write takes. It takes effect halfway through.
     pub(crate) slow_ms: u64,
 }
 
@@ -135,7 +135,7 @@ impl SharedDisk {
         lock(&self.0)
     }
 
-    /// A write in the middle of its time; who drops the future before has written nothing.
+    /// Writes halfway through the delay. Dropping the future earlier writes nothing.
     fn write<T: Send + 'static>(
         &self,
         write: impl FnOnce(&mut Disk) -> T + Send + 'static,
@@ -176,7 +176,7 @@ pub(crate) struct Sent {
     pub(crate) message: Bytes,
 }
 
-/// What all nodes share.
+/// The network state that all nodes share.
 #[derive(Debug)]
 struct Net {
     reachable: BTreeMap<NodeId, Cosigner>,
@@ -185,10 +185,11 @@ struct Net {
     voters: BTreeSet<NodeId>,
     members: BTreeSet<NodeId>,
     sent: Vec<Sent>,
-    /// What left each node with a signature of its own on it, by node and size.
+    /// The roots that each node has signed and sent, by node and size.
     signed: BTreeMap<(NodeId, u64), BTreeSet<Root>>,
     chance: Chance,
-    /// Milliseconds that a message takes at most, and one of how many is lost; 0 for none.
+    /// A message's maximum delay in milliseconds. One in `lost_one_in` is lost, or none if that is
+    /// 0.
     delay_ms: u64,
     lost_one_in: u64,
     seconds: u64,
@@ -221,7 +222,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// How its work ended.
+    /// Waits for the cosigner's task, and returns its result.
     pub(crate) async fn ended(&mut self) -> Result<(), CosignError> {
         let ended = tokio::time::timeout(Duration::from_secs(60), self.tasks.join_next());
         ended.await.expect("it ends").unwrap().unwrap()
@@ -233,7 +234,7 @@ pub(crate) struct World {
     net: Arc<Mutex<Net>>,
     pub(crate) disks: BTreeMap<NodeId, SharedDisk>,
     pub(crate) nodes: BTreeMap<NodeId, Running>,
-    /// Where the holes end that nodes have in their books when they start.
+    /// For nodes that start with a gap in their audit log, the index at which it ends.
     pub(crate) holes: BTreeMap<NodeId, u64>,
 }
 
@@ -269,7 +270,7 @@ impl World {
         lock(&self.net)
     }
 
-    /// Starts a node, or starts it again: only its disk is what it was.
+    /// Starts or restarts a node. Only its disk is preserved.
     pub(crate) fn start(&mut self, node: NodeId) {
         let disk = self.disks.entry(node).or_default().clone();
         let (sealed, feed) = watch::channel(None);
@@ -313,7 +314,7 @@ impl World {
         );
     }
 
-    /// Ends a node's work wherever it is, as a crash does.
+    /// Aborts a node's task, as a crash does.
     pub(crate) fn crash(&mut self, node: NodeId) {
         self.nodes.remove(&node);
         self.net().reachable.remove(&node);
@@ -338,7 +339,7 @@ impl World {
         net.lost_one_in = lost_one_in;
     }
 
-    /// A size of the node's book may be signed.
+    /// Offers a size and root to the node for signing.
     pub(crate) fn seal(&self, node: NodeId, size: u64, root: Root) {
         self.nodes[&node].sealed.send_replace(Some(Sealed {
             size,
@@ -369,7 +370,7 @@ impl World {
         self.disks[&node].look().notes.clone()
     }
 
-    /// Waits until the node has a note of this size or a larger one.
+    /// Waits until the node has stored a checkpoint of at least this size.
     pub(crate) async fn kept(&self, node: NodeId, size: u64) {
         let mut kept = self.nodes[&node].cosigner.kept();
         let kept = kept.wait_for(|kept| *kept >= size);
@@ -381,7 +382,7 @@ impl World {
         rule(&self.net().voters)
     }
 
-    /// What holds at any time, whatever happened.
+    /// Checks the invariants that must hold at all times.
     pub(crate) fn check(&self) {
         for ((node, size), roots) in &self.net().signed {
             assert_eq!(roots.len(), 1, "node {node} signed two roots of {size}");
@@ -458,7 +459,7 @@ fn claimed(message: &[u8]) -> Option<Checkpoint> {
     note.open(&log_key().verifier()).ok()
 }
 
-/// Carries a message there and its answer back, if nothing is lost on the way.
+/// Delivers a message and returns its response, unless either is lost.
 async fn deliver(net: &Mutex<Net>, from: NodeId, to: NodeId, message: Bytes) -> Option<Bytes> {
     let way = |net: &mut Net| (!net.cut(from, to) && !net.loses()).then(|| net.delay());
     let there = way(&mut lock(net))?;

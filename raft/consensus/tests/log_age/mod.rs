@@ -130,7 +130,7 @@ fn a_silent_member_does_not_retain_expired_entries_on_the_others() {
 fn a_member_that_lags_for_seconds_needs_no_snapshot() {
     on_time(async {
         let nodes = Nodes::quiet().await;
-        // Each round meets the leader's checks at another moment.
+        // Each round has a different timing relative to the leader's checks.
         for _ in 0..10 {
             nodes.wires.cut.lock().unwrap().insert(3);
             for _ in 0..8 {

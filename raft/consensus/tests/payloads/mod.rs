@@ -22,7 +22,7 @@ const GRANT: GrantId = GrantId(*b"Gr4nt0000001");
 const SERVER: ServerId = ServerId([1; 16]);
 const CALLS: u8 = 30;
 
-/// One is larger than a peer's message.
+/// A test payload. Number 7 is larger than one peer message.
 fn ciphertext(number: u8) -> Vec<u8> {
     let length = if number == 7 { 300_000 } else { 100 };
     (1..=255).cycle().skip(number.into()).take(length).collect()
@@ -110,7 +110,7 @@ impl Nodes {
         self.whole(node).await;
     }
 
-    /// The node's status after it has had time to look, and to repair.
+    /// The node's status after it has had time to scan and repair.
     async fn settled(&self, node: u32) -> PayloadStatus {
         sleep(Duration::from_secs(40)).await;
         self.at(node).payloads().status()
@@ -136,7 +136,7 @@ fn a_node_that_joins_by_snapshot_fetches_every_payload_durably() {
     on_time(async {
         let mut nodes = Nodes::with_payloads().await;
         nodes.join(2).await;
-        // This one goes into a file whose start the node may not have yet.
+        // This payload goes into a file whose start the node may not have yet.
         nodes.call(CALLS).await;
         assert!(nodes.settled(2).await.complete);
         let files = nodes.disks[&2].durable_payloads();
@@ -237,7 +237,7 @@ fn expired_payloads_are_not_fetched_by_an_old_node_or_a_new_one() {
             }
             assert!(nodes.settled(node).await.complete);
         }
-        // It learns from its peers that they have expired.
+        // The new node learns from its peers that the payloads have expired.
         nodes.join(3).await;
         for node in [1, 2, 3] {
             assert!(nodes.settled(node).await.complete, "node {node}");

@@ -30,7 +30,7 @@ async fn many_calls_at_once_share_one_connection() {
     let one = Node::new(identity(&authority, 1));
     let two = Node::new(identity(&authority, 2));
     let to = two.target();
-    // More than streams that may be open at a time.
+    // More calls than the limit of concurrent streams.
     let messages: Vec<_> = (0..3000).map(|at| at.to_string()).collect();
     let calls = messages.iter().map(|message| one.call(&to, message));
     for (message, answer) in messages.iter().zip(join_all(calls).await) {
@@ -142,7 +142,7 @@ async fn a_slow_answer_is_late_and_costs_no_connection() {
     assert_eq!((stats.dialled, stats.silent), (1, 0));
 }
 
-/// A node on a thread of its own, whose calls block the thread: it is as good as dead.
+/// The peer runs on its own thread, which its calls block, so that it appears dead.
 #[tokio::test]
 async fn a_silent_peer_is_dialled_anew() {
     let authority = authority();
@@ -182,7 +182,7 @@ async fn a_silent_peer_is_dialled_anew() {
     };
     assert_eq!(blocked().await, Err(LinkError::Late { node: 2 }));
     if one.quic.stats().silent == 0 {
-        // The packet with the first was acknowledged before its call began to block. None after.
+        // The first call's packet was acknowledged before the thread blocked. Later ones are not.
         assert_eq!(blocked().await, Err(LinkError::Late { node: 2 }));
     }
     assert_eq!(one.quic.stats().silent, 1);
@@ -198,7 +198,7 @@ async fn a_silent_peer_is_dialled_anew() {
 async fn a_dead_peer_costs_one_attempt_for_all_who_ask() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
-    // Takes packets and does not answer.
+    // A socket that receives packets and never responds.
     let dead = std::net::UdpSocket::bind(loopback(0)).unwrap();
     let to = target(2, dead.local_addr().unwrap());
     let calls = (0..100).map(|_| one.call(&to, "a"));
@@ -206,7 +206,7 @@ async fn a_dead_peer_costs_one_attempt_for_all_who_ask() {
         let reason = unreachable(answer.unwrap_err());
         assert_eq!(reason, "it is not responding");
     }
-    // And for who asks soon after.
+    // A call during the backoff does not dial again either.
     unreachable(one.call(&to, "a").await.unwrap_err());
     assert_eq!(one.quic.stats().dials_failed, 1);
 }

@@ -1,4 +1,4 @@
-//! Who is let in, who is not, and what it is told.
+//! Tests which peers are accepted or rejected, and the errors that they get.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn another_clusters_nodes_do_not_reach_each_other() {
     let wanted = "this node rejected its certificate or handshake: invalid peer certificate: \
                   UnknownIssuer";
     assert_eq!(reason, wanted);
-    // One that would believe them is not believed.
+    // A node that trusts the other cluster's CA is still rejected by that cluster.
     let three = Node::new(identity_of(&ours, 3, &[&ours, &theirs]));
     let reason = unreachable(three.call(&two.target(), "a").await.unwrap_err());
     let wanted = "it rejected this node's certificate: the peer does not trust its CA";
@@ -57,8 +57,8 @@ async fn an_expired_certificate_is_refused_on_either_side_by_its_name() {
     let (early, late) = (Time::new(), Time::new());
     late.forward(CERTIFICATE_LIFE + Duration::from_secs(1));
     let node = |id, time| Node::with(identity(&authority, id), Serving::echo(), time, 0, None);
-    // To a clock that is past its end, the other's certificate has expired: the listener's to
-    // the dialer, or the dialer's to the listener.
+    // The node whose clock is past the expiry rejects the other's certificate, both as the listener
+    // and as the dialer.
     let (here, there) = (node(1, &early), node(2, &late));
     let reason = unreachable(here.call(&there.target(), "a").await.unwrap_err());
     assert_eq!(
@@ -80,7 +80,7 @@ async fn a_peer_without_a_certificate_is_told_so() {
     assert_eq!(two.quic.stats().accepted, 0);
 }
 
-/// A certificate that the authority would never issue, of a key that it has.
+/// A certificate with arbitrary names, signed with the CA's key but not issued by `Authority`.
 fn forged(
     by: &Authority,
     names: &[&str],
@@ -122,7 +122,7 @@ async fn a_certificate_that_names_no_node_or_two_or_another_clusters_is_refused(
         assert_eq!(closed_with(&connection).await, 3, "{names:?}");
     }
     assert_eq!(two.quic.stats().accepted, 0);
-    // The same hand makes one that is taken: it is the names that are refused.
+    // A forged certificate with a valid name is accepted, so the names caused the rejections.
     let raw = Raw::new(
         &authority,
         Some(forged(&authority, &[one])),
@@ -155,8 +155,8 @@ async fn authorities_follow_one_another_without_a_restart() {
         let identity = renewed(&node.quic.identity(), by, trusted);
         node.quic.set_identity(identity).unwrap();
     };
-    // One node after the other trusts both, then shows a certificate of the new one, then trusts
-    // the new one alone. At each step, each reaches the other.
+    // One node at a time trusts both CAs, then presents a certificate from the new CA, then trusts
+    // only the new CA. At each step, the nodes can reach each other.
     let both = [&old, &young];
     for (by, trusted) in [(&old, &both[..]), (&young, &both[..]), (&young, &both[1..])] {
         for node in [&one, &two] {
@@ -165,7 +165,7 @@ async fn authorities_follow_one_another_without_a_restart() {
             assert_eq!(two.call(&one.target(), "c").await.unwrap(), "2:c");
         }
     }
-    // The old one is done for.
+    // The old CA is no longer trusted.
     let three = Node::new(identity_of(&old, 3, &both));
     let reason = unreachable(three.call(&two.target(), "a").await.unwrap_err());
     let wanted = "it rejected this node's certificate: the peer does not trust its CA";
@@ -184,7 +184,7 @@ async fn the_next_handshake_uses_the_identity_that_was_set() {
     let expires = fresh.expires();
     one.quic.set_identity(fresh).unwrap();
     assert_eq!(one.quic.expires(), expires);
-    // At once: what failed under another identity is no reason to wait.
+    // No backoff applies to failures under the previous identity.
     assert_eq!(one.call(&two.target(), "a").await.unwrap(), "1:a");
 }
 
@@ -226,7 +226,7 @@ async fn a_connection_ends_when_its_certificate_expires() {
         .await
         .unwrap();
     time.forward(CERTIFICATE_LIFE + Duration::from_secs(1));
-    // The same again: what matters is that connections are looked at.
+    // Set the same identity again, only to make the connections verify their certificates.
     two.quic.set_identity(copy(&two.quic.identity())).unwrap();
     assert_eq!(
         timeout(DONE_WITHIN, channel.receive.recv()).await.unwrap(),
@@ -255,8 +255,8 @@ async fn an_identity_of_another_node_is_not_set() {
     );
 }
 
-/// Every member holds the authority's key, and a removed one has held it: it can make a certificate
-/// in anybody's name, but not for anybody's key.
+/// Every member holds the CA's key, and a removed member once did. It can issue a certificate in
+/// any member's name, but cannot use that member's key.
 #[tokio::test]
 async fn a_members_name_on_another_key_is_refused_at_both_ends() {
     let authority = authority();

@@ -25,7 +25,7 @@ async fn ten_thousand_messages_keep_their_order_both_ways() {
     let Channel { send, mut receive } = one.open(&two.target(), Urgency::Usual).await;
     let sending = async move {
         for at in 0..10_000 {
-            // Of all sizes from four bytes to some packets' worth.
+            // Sizes range from four bytes to several packets.
             let message = numbered(at, usize::try_from(at % 4099).unwrap());
             send.send(message).await.unwrap();
         }
@@ -82,14 +82,14 @@ async fn a_peer_that_stops_reading_holds_up_the_sender_and_nobody_else() {
     let two = Node::serving(identity(&authority, 2), serving);
     let channel = one.open(&two.target(), Urgency::Bulk).await;
     let mut sent = 0;
-    // Half a second in which nothing moves is a standstill: a message takes microseconds.
+    // Half a second without progress means that the sender is blocked: a send takes microseconds.
     let still = Duration::from_millis(500);
     while let Ok(done) = timeout(still, channel.send.send(numbered(sent, MESSAGE))).await {
         done.unwrap();
         sent += 1;
         assert!(sent < 1000, "nothing holds the sender up");
     }
-    // The window of the stream, and the messages that either channel holds, or a pump.
+    // The stream's window, plus the messages buffered in the channels and their pump tasks.
     let most = (4 << 20) / MESSAGE + 4 * CHANNEL_MESSAGES;
     assert!(usize::try_from(sent).unwrap() <= most, "{sent}");
     assert_eq!(one.call(&two.target(), "a").await.unwrap(), "1:a");
@@ -108,7 +108,7 @@ async fn the_end_of_one_side_leaves_the_other_open() {
         while channel.receive.recv().await.is_some() {
             count += 1;
         }
-        // Their side has ended; ours has not.
+        // The dialer's side has ended, but this side is still open.
         channel.send.send(numbered(count, 4)).await.unwrap();
     });
     let two = Node::serving(identity(&authority, 2), serving);
@@ -143,7 +143,7 @@ async fn who_no_longer_reads_is_seen_by_who_writes() {
     drop(receive);
     let mut seen = seen;
     timeout(DONE_WITHIN, seen.recv()).await.unwrap().unwrap();
-    // The listener has let go of its own: the dialer sees it.
+    // The listener has dropped its receiver: the dialer sees it.
     timeout(DONE_WITHIN, send.closed()).await.unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! A cluster's authority, nodes on loopback, and a dialer without manners.
+//! Test helpers: a cluster CA, nodes on loopback, and a raw dialer that can violate the protocol.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use tollbook_raft::{
     Peer, PeerIdentity, PeerKey, PeerTransport, Quic, QuicSettings, Service, Urgency, WallClock,
 };
 
-/// Above all that should happen, below what a test run is worth.
+/// A generous timeout for anything that should succeed.
 pub(crate) const DONE_WITHIN: Duration = Duration::from_secs(20);
 pub(crate) const CLUSTER: [u8; 16] = [0xc1; 16];
 const NOW: u64 = 1_790_000_000_000_000;
 
-/// A clock that tests move.
+/// A clock that tests advance manually.
 #[derive(Clone, Debug)]
 pub(crate) struct Time(Arc<AtomicU64>);
 
@@ -61,7 +61,7 @@ pub(crate) fn authority() -> Authority {
     Authority::generate(CLUSTER, Micros(NOW)).unwrap()
 }
 
-/// A node of `by`, which trusts `trusted`.
+/// A node identity issued by `by`, which trusts `trusted`.
 pub(crate) fn identity_of(by: &Authority, node: NodeId, trusted: &[&Authority]) -> PeerIdentity {
     let key = PeerKey::generate().unwrap();
     let certificate = by
@@ -74,7 +74,7 @@ pub(crate) fn identity(by: &Authority, node: NodeId) -> PeerIdentity {
     identity_of(by, node, &[by])
 }
 
-/// The same identity once more.
+/// A copy of the identity.
 pub(crate) fn copy(identity: &PeerIdentity) -> PeerIdentity {
     PeerIdentity::from_pem(identity.cluster(), identity.node(), &identity.to_pem()).unwrap()
 }
@@ -89,17 +89,17 @@ pub(crate) fn certificates(authorities: &[&Authority]) -> Vec<CaCertificate> {
 type Answers = Box<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
 type Opens = Box<dyn Fn(NodeId, Channel) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// What a node does with what it is sent.
+/// A configurable service for incoming calls and channels.
 pub(crate) struct Serving {
     pub(crate) call: Answers,
     pub(crate) open: Opens,
     pub(crate) calls: AtomicU64,
-    /// The keys that are listened to; none: all.
+    /// The accepted peer keys. `None` accepts all.
     pub(crate) keys: Option<Vec<[u8; 32]>>,
 }
 
 impl Serving {
-    /// Answers who asked and what, and gives channels' messages back.
+    /// Answers calls with the caller's ID and message, and echoes the messages of channels.
     pub(crate) fn echo() -> Self {
         Self {
             call: Box::new(|from, message| {
@@ -119,7 +119,7 @@ impl Serving {
         }
     }
 
-    /// The same for holders of one of these keys.
+    /// Like `echo`, but only for peers that hold one of these keys.
     pub(crate) fn for_keys(keys: &[[u8; 32]]) -> Self {
         Self {
             keys: Some(keys.to_vec()),
@@ -241,7 +241,7 @@ pub(crate) fn target(node: NodeId, address: SocketAddr) -> Addressee {
     }
 }
 
-/// The reason of an error that says that nothing was delivered.
+/// Asserts that the error is `Unreachable`, so nothing was delivered, and returns its reason.
 pub(crate) fn unreachable(error: LinkError) -> String {
     let LinkError::Unreachable { reason, .. } = error else {
         panic!("delivered, perhaps: {error}");
@@ -249,7 +249,7 @@ pub(crate) fn unreachable(error: LinkError) -> String {
     reason
 }
 
-/// A dialer that trusts `authority`, shows `shown` and says what it likes.
+/// A dialer that trusts `authority`, presents `shown`, and can send arbitrary bytes.
 pub(crate) struct Raw {
     pub(crate) endpoint: Endpoint,
     config: quinn::ClientConfig,
@@ -300,7 +300,7 @@ impl Raw {
     }
 }
 
-/// The number that the other end has closed a connection with.
+/// The code with which the peer closed the connection.
 pub(crate) async fn closed_with(connection: &Connection) -> u64 {
     let closed = connection.closed().await;
     let quinn::ConnectionError::ApplicationClosed(close) = closed else {

@@ -1,4 +1,4 @@
-//! Peers and strangers that break the rules: each is told, and the listener lives on.
+//! Tests clients that violate the protocol: each gets an error, and the listener keeps serving.
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -11,12 +11,12 @@ use crate::common::{Node, Raw, authority, closed_with, identity, loopback};
 const TOO_LONG: u32 = 9;
 const MALFORMED: u32 = 10;
 
-/// Sends bytes as a stream, ends it if told to, and says how the listener ends its own.
+/// Sends bytes on a new stream, and finishes it if `end`. Returns the response or the reset code.
 async fn said(connection: &Connection, bytes: &[u8], end: bool) -> Result<Vec<u8>, u32> {
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
     send.write_all(bytes).await.unwrap();
     if end {
-        // Its failure is that the listener has stopped reading, which is read below.
+        // This fails only if the listener has stopped reading, which the read below detects.
         drop(send.finish());
     }
     let mut answer = Vec::new();
@@ -38,7 +38,7 @@ async fn the_bytes_of_a_call_are_these() {
     let connection = raw.connect(&two.target()).await;
     let answer = said(&connection, b"\x01\x02\0\0\0\x05hello", true).await;
     assert_eq!(answer.unwrap(), b"\0\0\0\x071:hello");
-    // A channel: taken, then one message for each.
+    // A channel: the acceptance byte, then an echo of each message.
     let bytes = b"\x02\x03\0\0\0\x02hi\0\0\0\0";
     let answer = said(&connection, bytes, true).await;
     assert_eq!(answer.unwrap(), b"\x01\0\0\0\x02hi\0\0\0\0");
@@ -51,19 +51,19 @@ async fn streams_that_are_none_of_ours_end_alone() {
     let raw = Raw::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
     let connection = raw.connect(&two.target()).await;
     let cases: [(&[u8], bool, u32); 12] = [
-        // Kinds and urgencies that are none; half an opening; nothing.
+        // Invalid kinds and urgencies, a truncated preamble, and an empty stream.
         (b"\0\x02\0\0\0\0", true, MALFORMED),
         (b"\x03\x02\0\0\0\0", true, MALFORMED),
         (b"\x01\0\0\0\0\0", true, MALFORMED),
         (b"\x01\x04\0\0\0\0", false, MALFORMED),
         (b"\x01", true, MALFORMED),
         (b"", true, MALFORMED),
-        // A message that ends early, none, and one with something behind it.
+        // A truncated message, a truncated length, and messages with trailing data.
         (b"\x01\x02\0\0\0\x64only ten", true, MALFORMED),
         (b"\x01\x02\0\0", true, MALFORMED),
         (b"\x01\x02\0\0\0\x01ab", true, MALFORMED),
         (b"\x01\x02\0\0\0\x01a\0\0\0\x01b", true, MALFORMED),
-        // Lengths above the limits: refused before more comes.
+        // Lengths above the limits are rejected before the body arrives.
         (b"\x01\x03\0\x01\0\x01", false, TOO_LONG),
         (b"\x01\x02\xff\xff\xff\xff", false, TOO_LONG),
     ];
@@ -91,7 +91,7 @@ async fn garbage_within_a_channel_ends_it_alone() {
         if code == MALFORMED {
             send.finish().unwrap();
         }
-        // What came before is answered, then the echo ends its side.
+        // The valid message is echoed, then the service closes its side.
         assert_eq!(receive.read_to_end(100).await.unwrap(), b"\x01\0\0\0\x02hi");
         if code == TOO_LONG {
             let stopped = send.stopped().await.unwrap();
@@ -114,7 +114,7 @@ async fn garbage_datagrams_change_nothing() {
     for at in 0..2000_usize {
         let mut datagram = vec![0; at % 1453];
         noise.fill(&mut datagram);
-        // A third as noise, a third like first packets, a third like packets of a connection.
+        // A third are noise, a third resemble Initial packets, and a third short-header packets.
         if let Some(first) = datagram.first_mut() {
             match at % 3 {
                 0 => {}
@@ -145,9 +145,9 @@ async fn strangers_at_the_door_do_not_keep_peers_out() {
     let to = two.target();
     let strangers = (0..200).map(|_| async {
         match raw.connecting(&to).await {
-            // All the way: it is told what it lacks.
+            // The handshake completed, and the listener reports the missing certificate.
             Ok(connection) => assert_eq!(closed_with(&connection).await, 2),
-            // Turned away.
+            // Rejected during the handshake.
             Err(error) => assert!(
                 matches!(
                     error,
@@ -175,7 +175,7 @@ async fn of_too_many_connections_of_one_node_the_oldest_goes() {
     for _ in 0..5 {
         let connection = raw.connect(&two.target()).await;
         drop(connection.accept_uni().await.unwrap());
-        // Served, so it is known.
+        // A served call proves that the listener has registered the connection.
         said(&connection, b"\x01\x02\0\0\0\0", true).await.unwrap();
         connections.push(connection);
     }

@@ -71,7 +71,7 @@ async fn nothing_is_sent_to_who_is_not_of_the_fingerprints_authority() {
             .unwrap_err(),
     );
     assert!(reason.contains("UnknownIssuer"), "{reason}");
-    // Not to one either that shows the right authority beside a certificate of another.
+    // Nor to a node that presents the right CA along with a certificate from another CA.
     let hook: JoinHook = Arc::new(|_, _| Box::pin(async { Bytes::new() }));
     let shows = identity_of(&theirs, 7, &[&theirs, &ours]);
     let node = Node::with(shows, Serving::echo(), &Time::new(), 0, Some(hook));
@@ -125,18 +125,18 @@ async fn a_peer_is_none_over_the_protocol_of_joins_and_a_joiner_none_over_that_o
     let authority = authority();
     let (node, count) = asking(&authority, &Time::new());
     let member = identity(&authority, 1);
-    // A member's certificate opens nothing here.
+    // The join protocol rejects a member's certificate.
     let raw = Raw::showing(&authority, &member, "tollbook-join/1");
     let connection = raw.connect(&node.target()).await;
     assert_eq!(closed_with(&connection).await, 5);
-    // Nor does a peer's stream from a joiner: it is a request to join, and a bad one.
+    // A peer stream from a joining node is treated as a malformed join request.
     let raw = Raw::new(&authority, None, "tollbook-join/1");
     let connection = raw.connect(&node.target()).await;
     let (mut send, _receive) = connection.open_bi().await.unwrap();
     send.write_all(b"\x01\x02\0\0\0\x05hello").await.unwrap();
     send.finish().unwrap();
     assert_eq!(closed_with(&connection).await, 10);
-    // Who knows neither protocol does not get as far.
+    // A client with an unknown protocol fails the handshake.
     let raw = Raw::showing(&authority, &member, "h3");
     let refused = raw.connecting(&node.target()).await.unwrap_err();
     assert!(matches!(

@@ -1,4 +1,4 @@
-//! Peers over real UDP sockets on loopback: what arrives, what is refused, and what it says.
+//! Tests the transport over real UDP sockets on loopback: delivery, rejections and their errors.
 #![expect(
     clippy::unwrap_used,
     clippy::panic,

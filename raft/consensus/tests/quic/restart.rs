@@ -1,4 +1,4 @@
-//! A peer that dies without a word and comes back on its port.
+//! Tests a peer that dies without closing its connections, and restarts on the same port.
 
 use std::thread;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tollbook_raft::{Addressee, LinkError, PeerIdentity};
 
 use crate::common::{Node, Serving, Time, authority, copy, identity};
 
-/// A node on a runtime of its own, which can be taken from under it.
+/// A node on its own runtime, which can be dropped to simulate a crash.
 struct Process {
     kill: oneshot::Sender<()>,
     thread: thread::JoinHandle<()>,
@@ -30,8 +30,7 @@ impl Process {
                 let node = Node::with(identity, Serving::echo(), &Time::new(), port, None);
                 tell.send(node.target()).unwrap();
                 killed.await.unwrap();
-                // Nothing is told to anybody: the runtime and its tasks are gone before any of
-                // them runs again.
+                // No peer is notified: the runtime is dropped before any of its tasks runs again.
             });
             drop(runtime);
         });
@@ -61,7 +60,7 @@ async fn a_peer_that_restarts_is_reached_long_before_its_connection_times_out() 
     let port = target.peer.peer_address.rsplit_once(':').unwrap().1;
     let process = Process::start(copy(&two), port.parse().unwrap()).await;
     let began = Instant::now();
-    // The connection is believed in until the first packet over it is answered with a reset.
+    // The old connection is used until its first packet is answered with a stateless reset.
     let first = one.call(&target, "b").await;
     let reset = began.elapsed();
     match first {
@@ -73,7 +72,7 @@ async fn a_peer_that_restarts_is_reached_long_before_its_connection_times_out() 
     assert_eq!(one.call(&target, "c").await.unwrap(), "1:c");
     let reached = began.elapsed();
     println!("reset after {reset:?}, reached after {reached:?}");
-    // A time-out takes a second and a half.
+    // The idle timeout would take a second and a half.
     assert!(reached < Duration::from_millis(500), "{reached:?}");
     assert_eq!(one.quic.stats().dialled, 2);
     process.kill();

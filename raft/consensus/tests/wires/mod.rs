@@ -1,4 +1,4 @@
-//! A network that delivers all, and can be cut.
+//! A lossless in-memory network that can be partitioned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,15 +14,15 @@ use tollbook_raft::{
     Addressee, CHANNEL_MESSAGES, Channel, LinkError, NodeId, PeerTransport, Service, Urgency,
 };
 
-/// All wires between a test's nodes.
+/// The network between a test's nodes.
 #[derive(Clone, Default)]
 pub(crate) struct Wires {
     services: Arc<Mutex<BTreeMap<NodeId, Arc<dyn Service>>>>,
-    /// Nodes that nobody hears, and that hear nobody.
+    /// Nodes that are partitioned from all others.
     pub(crate) cut: Arc<Mutex<BTreeSet<NodeId>>>,
-    /// Nodes that are dead and not known to be: who asks one hears nothing until the time is over.
+    /// Nodes that are silently dead: requests to them time out.
     pub(crate) dead: Arc<Mutex<BTreeSet<NodeId>>>,
-    /// Pieces of snapshots that were carried: no other messages are as long.
+    /// Counts delivered snapshot chunks, which are recognized by their size.
     pub(crate) pieces: Arc<AtomicUsize>,
 }
 
@@ -32,7 +32,7 @@ struct Wire {
 }
 
 impl Wires {
-    /// One node's end.
+    /// The transport for one node.
     pub(crate) fn at(&self, me: NodeId) -> Arc<dyn PeerTransport> {
         let wires = self.clone();
         Arc::new(Wire { me, wires })
@@ -58,7 +58,7 @@ impl Wires {
         dead.contains(&from) || dead.contains(&to)
     }
 
-    /// Carries messages until the way is cut.
+    /// Forwards messages until the link is partitioned.
     fn carry(
         &self,
         from: NodeId,
