@@ -1,4 +1,4 @@
-//! A node's book, read back from its disk.
+//! A node's audit log, read back from its disk.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use tollbook_audit::next_frame;
 use tollbook_audit::tree::{Tree, leaf_hash};
 use tollbook_state::command::{CallId, GrantId, ServerId};
 
-/// A record and where it stands.
+/// An audit record and the index of its Raft entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) log_index: u64,
@@ -18,14 +18,14 @@ pub(crate) struct Entry {
     pub(crate) value: Value,
 }
 
-/// Records in their order.
+/// All audit records, in order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Book {
     pub(crate) entries: Vec<Entry>,
 }
 
 impl Book {
-    /// Reads whole frames; what a crash tore at the end is left out.
+    /// Reads all complete frames, and ignores a tail torn by a crash.
     pub(crate) fn read(segments: &BTreeMap<u64, Vec<u8>>) -> Result<Self, String> {
         let mut entries = Vec::new();
         for bytes in segments.values() {
@@ -47,7 +47,7 @@ impl Book {
         Ok(Self { entries })
     }
 
-    /// The tree's root over the first `size` records.
+    /// The Merkle root at each `seal` record, by tree size.
     pub(crate) fn roots(&self) -> BTreeMap<u64, [u8; 32]> {
         let mut tree = Tree::new();
         let mut roots = BTreeMap::new();
@@ -85,23 +85,23 @@ impl Entry {
             .map_or(&[], Vec::as_slice)
     }
 
-    /// An intent that was allowed.
+    /// Whether this is the intent of an allowed call.
     pub(crate) fn is_admission(&self) -> bool {
         self.kind() == "intent" && self.text("verdict") == "allow"
     }
 }
 
-/// As records spell it.
+/// A call ID as it appears in records.
 pub(crate) fn call_text(call: CallId) -> String {
     uuid(&call.0)
 }
 
-/// As records spell it.
+/// A server ID as it appears in records.
 pub(crate) fn server_text(server: ServerId) -> String {
     uuid(&server.0)
 }
 
-/// As records spell it.
+/// A grant ID as it appears in records.
 pub(crate) fn grant_text(grant: GrantId) -> String {
     String::from_utf8_lossy(&grant.0).into_owned()
 }

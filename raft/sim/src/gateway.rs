@@ -1,5 +1,5 @@
-//! What stands above consensus in a node, and its clients: calls, changes, outcomes, seals. All of
-//! it runs in the node's process and dies with it.
+//! A simulated gateway on top of consensus, with its clients: calls, admin changes, outcomes and
+//! seals. All of it runs in the node's process and dies with it.
 
 mod controlled;
 mod parts;
@@ -29,14 +29,14 @@ use crate::signer::{Desk, Signatures, node_key};
 use crate::trace::Trace;
 use crate::workload::{self, LAST_GRANT};
 
-/// From proposing to sending: the gateway's `admit` deadline.
+/// The longest time from proposing an intent to sending the call: the gateway's `admit` timeout.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(3);
 /// How long a client waits for an answer.
 const CLIENT_WAITS_FOR: Duration = Duration::from_secs(20);
 /// After this, by the log's time, the leader closes an open call as `unknown`.
 const SETTLE_US: u64 = 5_000_000;
 
-/// Numbers that no two nodes give twice.
+/// ID counters shared by all nodes, so that IDs are unique.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Numbers {
     calls: Arc<AtomicU64>,
@@ -46,7 +46,8 @@ pub(crate) struct Numbers {
 }
 
 impl Numbers {
-    /// One run in seven has parts. None of those in `seeds/` has, so they still repeat their fault.
+    /// One run in seven uses grant parts. No seed in `seeds/` does, so those still reproduce their
+    /// faults.
     pub(crate) fn of(seed: u64) -> Self {
         let parts = (seed % 7 == 1).then(Arc::default);
         Self {
@@ -70,7 +71,7 @@ impl Numbers {
     }
 }
 
-/// What is known of a node.
+/// The membership details of a simulated node.
 pub(crate) fn peer(node: u64) -> Peer {
     Peer {
         name: format!("n{node}"),
@@ -80,11 +81,11 @@ pub(crate) fn peer(node: u64) -> Peer {
     }
 }
 
-/// A node's gateway. Clones are the same one.
+/// A node's gateway. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Gateway {
     pub(crate) node: u64,
-    /// Which start of the machine it is.
+    /// The machine's start count.
     pub(crate) start: u64,
     pub(crate) cluster: Cluster,
     pub(crate) disk: Disk,
@@ -112,7 +113,7 @@ impl Gateway {
         }
     }
 
-    /// Commits and remembers. None: the client left before there was an answer.
+    /// Commits a command and records it in the history. `None` if the client timed out.
     pub(crate) async fn commit(
         &self,
         command: &Command,
@@ -146,8 +147,8 @@ impl Gateway {
         result
     }
 
-    /// Begins the log, with the first members and what calls need. Safe to do again: what is there
-    /// stays, and with the last grant all of it is there.
+    /// Initializes the audit log, the members, and the servers, policies and grant that calls need.
+    /// Idempotent. The last grant is created last, so it marks completion.
     pub(crate) async fn found(self, genesis: Command, nodes: u64, mut rng: Rng) {
         if self.is_founded() {
             return;
@@ -187,13 +188,13 @@ impl Gateway {
         }
     }
 
-    /// Whether all that a run's end needs is there, as far as this node has applied.
+    /// Whether this node has applied the whole initialization.
     pub(crate) fn is_founded(&self) -> bool {
         self.cluster
             .read(|state| state.grant(&LAST_GRANT).is_some())
     }
 
-    /// Makes a node a voter. Whether nothing is left to do: it is one, or was removed meanwhile.
+    /// Takes one step towards making a node a voter. Returns true if it is one, or was removed.
     pub(crate) async fn takes_in(&self, node: u64) -> bool {
         let number = u32::try_from(node).unwrap_or(0);
         if self.cluster.read(|state| state.is_removed(number)) {
@@ -213,7 +214,7 @@ impl Gateway {
         false
     }
 
-    /// Changes the members, and says what came of it.
+    /// Changes the membership and traces the result.
     pub(crate) async fn change(&self, change: MemberChange) {
         let name = format!("{change:?}");
         match self.cluster.change(change).await {
@@ -222,7 +223,8 @@ impl Gateway {
         }
     }
 
-    /// Asks for calls of the last grant until one is denied, which `done` is told.
+    /// Makes one call under the last grant, and records in `done` whether it was admitted or
+    /// denied.
     pub(crate) async fn use_up(self, done: &Mutex<(Healing, bool)>) {
         let result = self.last_call().await;
         let mut done = done.lock();
@@ -233,7 +235,7 @@ impl Gateway {
         }
     }
 
-    /// A call that takes one of the last grant's quota and never gives it back.
+    /// A call that permanently uses one unit of the last grant's quota.
     async fn last_call(&self) -> Option<Result<CommandResult, CommitError>> {
         let call = self.numbers.call();
         let intent = self
@@ -253,7 +255,7 @@ impl Gateway {
         }
     }
 
-    /// Hands to the cosigner what may be signed.
+    /// Runs the cosigner, and passes it each seal that may be signed.
     async fn sign(self, desk: Desk, clock: WallClock) {
         let (offer, sealed) = watch::channel(None);
         let (cosigner, run) = cosigner(self.cosigning(sealed, clock));
@@ -297,7 +299,7 @@ impl Gateway {
         }
     }
 
-    /// What the leader does for all.
+    /// The leader's periodic work: sealing, raising the cluster version, and closing overdue calls.
     async fn keep_house(self, mut rng: Rng) {
         loop {
             sleep(Duration::from_millis(rng.between(700, 1300))).await;
@@ -306,7 +308,7 @@ impl Gateway {
             }
             drop(self.commit(&Command::Seal).await);
             if self.cluster.read(State::version) < SPEAKS {
-                // Refused while a member has not said what it speaks.
+                // Rejected until every member has reported a version that it supports.
                 let version = SPEAKS;
                 drop(self.commit(&Command::Version { version }).await);
             }
@@ -350,7 +352,7 @@ impl Gateway {
 
     async fn call(&self, rng: &mut Rng) {
         let grants = if rng.chance(50) {
-            // Revoked ones too: asking under them must not help.
+            // Include revoked grants, whose calls must be rejected.
             self.cluster.read(|state| {
                 let other = |grant: &&Grant| grant.id != LAST_GRANT;
                 state.grants().filter(other).cloned().collect()
@@ -395,7 +397,7 @@ impl Gateway {
         };
         sleep(Duration::from_millis(took)).await;
         drop(self.commit(&workload::outcome(call, &mut rng)).await);
-        // A gateway that is not sure tells it again.
+        // A gateway that is unsure of a commit repeats the outcome.
         if rng.chance(50) {
             drop(self.commit(&workload::outcome(call, &mut rng)).await);
         }

@@ -1,5 +1,5 @@
-//! The oracle's memory: what clients asked for, when, and what they were told. It knows the third
-//! answer: nobody knows.
+//! The oracle's history: each client command, its time and its result. Besides success and failure,
+//! a result can be unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,26 +10,26 @@ use tollbook_raft::CommitError;
 use tollbook_state::CommandResult;
 use tollbook_state::command::{CallId, Command, Intent};
 
-/// One command of a client, from asking to its end.
+/// One client command, from submission to result.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
-    /// Which node it was given to.
+    /// The node that received it.
     pub(crate) node: u64,
     pub(crate) command: Command,
-    /// When it was asked for. By the simulation's time, like all times here.
+    /// When it was submitted. All times here are simulation times.
     pub(crate) asked_us: u64,
-    /// None: the node died, or the client left, before there was an answer.
+    /// `None` if the node died or the client timed out before there was a result.
     pub(crate) told: Option<Told>,
 }
 
-/// What the client was told.
+/// The result that the client received.
 #[derive(Clone, Debug)]
 pub(crate) struct Told {
     pub(crate) at_us: u64,
     pub(crate) result: Result<CommandResult, CommitError>,
 }
 
-/// Everything that clients saw. Clones are the same history.
+/// Everything that clients saw. Clones share the history.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     inner: Arc<Mutex<Inner>>,
@@ -44,7 +44,7 @@ pub(crate) struct Inner {
     pub(crate) captured: BTreeSet<CallId>,
 }
 
-/// Names an attempt.
+/// Identifies an attempt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ticket(usize);
 
@@ -96,7 +96,7 @@ pub(crate) const fn is_certain(error: CommitError) -> bool {
 }
 
 impl Attempt {
-    /// The intent that it asks for, if it is one.
+    /// The command's intent, if it has one.
     pub(crate) fn intent(&self) -> Option<&Intent> {
         if let Command::IntentControlled(asked, ..) = &self.command {
             return Some(&asked.intent);
@@ -108,7 +108,7 @@ impl Attempt {
         }
     }
 
-    /// The result that was told, if one was.
+    /// The command's result, if the commit succeeded.
     pub(crate) const fn result(&self) -> Option<&CommandResult> {
         match &self.told {
             Some(Told {
@@ -119,7 +119,7 @@ impl Attempt {
         }
     }
 
-    /// When a result was told.
+    /// When the client received the result of a successful commit.
     pub(crate) const fn told_us(&self) -> Option<u64> {
         match &self.told {
             Some(Told {

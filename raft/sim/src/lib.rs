@@ -1,9 +1,10 @@
-//! Simulates a cluster: real consensus, state and book on a network, disks, clocks and a nemesis
-//! that follow one seed. Knows no socket, file or thread, and nothing that ships uses it.
+//! Deterministic cluster simulation. The real consensus, state and audit log run on a simulated
+//! network, disks and clocks, with faults derived from one seed. It uses no sockets, files or
+//! threads, and no shipped crate depends on it.
 //!
-//! Everything runs on one thread. A process is a runtime of its own, with a clock that stands
-//! still until the world moves it; dropping the runtime is its death, at whatever await its tasks
-//! stand. The same seed gives the same trace, event for event.
+//! Everything runs on one thread. Each process is a separate runtime whose clock is paused until
+//! the world advances it. Dropping the runtime kills the process, wherever its tasks are suspended.
+//! The same seed gives the same trace, event for event.
 
 mod book;
 mod capture;
@@ -39,22 +40,22 @@ compile_error!(
     "the simulator needs `--cfg tokio_unstable`: unset RUSTFLAGS, or add the flag to it"
 );
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// What does not hold, if anything.
+    /// The first violated invariant, if any.
     pub violation: Option<Violation>,
     /// Hash of the full trace of events.
     pub trace: [u8; 32],
-    /// Events in it.
+    /// Number of events in the trace.
     pub events: u64,
-    /// Records in the book at the end.
+    /// Records in the audit log at the end.
     pub records: usize,
-    /// Commands that clients asked for.
+    /// Commands that clients submitted.
     pub attempts: usize,
     /// Nodes at the beginning.
     pub nodes: u64,
-    /// How long it was, by the simulation's time, in microseconds.
+    /// Simulated duration, in microseconds.
     pub us: u64,
 }
 

@@ -1,4 +1,4 @@
-//! `tollbook-sim`: runs seeds and says which of them break what must hold.
+//! `tollbook-sim`: runs seeds and reports those that violate an invariant.
 
 use std::env;
 use std::fs;
@@ -17,16 +17,16 @@ const USAGE: &str = "tollbook-sim --seeds A..B | --seed N [--trace]
     [--nodes N] [--faults clocks,crashes,disks,members,network,pauses]
 tollbook-sim --planted [PART OF A NAME] (built with the feature `planted`)";
 
-/// What was asked for.
+/// The parsed command line.
 struct Arguments {
     seeds: Range<u64>,
     setting: Setting,
     trace: bool,
-    /// The part of the command that says more than the seed.
+    /// The options other than the seed that are needed to reproduce a run.
     more: String,
 }
 
-/// What the seeds came to.
+/// Totals over all seeds.
 #[derive(Default)]
 struct Sum {
     done: u64,
@@ -67,8 +67,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// One run for each core that this program may use. It lives on one thread from its start to
-/// its end and shares nothing with the others, so a seed's trace does not depend on them.
+/// Runs one seed at a time on each available core. A run stays on one thread and shares nothing
+/// with the others, so its trace does not depend on them.
 fn run_all(asked: &Arguments) -> Sum {
     let count = asked.seeds.end - asked.seeds.start;
     let left = Mutex::new(asked.seeds.clone());
@@ -100,8 +100,8 @@ fn run_all(asked: &Arguments) -> Sum {
     sum.into_inner()
 }
 
-/// On a thread with the seed's name: a panic may end the whole program, and its message is then all
-/// that tells which seed it was.
+/// Runs a seed on a thread named after it. A panic may abort the process, and then only its message
+/// identifies the seed.
 fn run_named(seed: u64, asked: &Arguments) -> Outcome {
     let work = || run(seed, &asked.setting, asked.trace.then_some(say));
     thread::scope(|scope| {
@@ -111,7 +111,7 @@ fn run_named(seed: u64, asked: &Arguments) -> Outcome {
     })
 }
 
-/// Says what found each planted bug whose name contains `part`.
+/// Reports which invariant detects each planted bug whose name contains `part`.
 #[cfg(feature = "planted")]
 fn planted(part: &str) -> ExitCode {
     say(&format!(
@@ -142,7 +142,7 @@ fn planted(part: &str) -> ExitCode {
     }
 }
 
-/// Says what was found, and keeps it as a file that the tests run.
+/// Prints a violation, and saves its seed in a file that the tests run.
 fn report(seed: u64, asked: &Arguments, outcome: &Outcome) {
     let Some(violation) = &outcome.violation else {
         return;

@@ -1,4 +1,4 @@
-//! Machines that come and go: new ones are taken in and promoted, others are removed for good.
+//! Membership faults: new machines are added and promoted, and others are removed permanently.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,13 @@ use tollbook_state::State;
 use crate::gateway::Gateway;
 use crate::world::{Machine, Standing, World};
 
-/// Members that a simulated cluster keeps, at least, and machines that it ever has, at most.
+/// The minimum number of members, and the maximum number of machines in a run.
 const KEEP: usize = 3;
 const MACHINES: u64 = 8;
-/// Between two looks at who is missing.
+/// Interval between checks of joining and removed members.
 const TEND_US: u64 = 300_000;
 
-/// Who is on the way in or out.
+/// Tracks membership changes in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     joining: BTreeSet<u64>,
@@ -22,7 +22,7 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// A machine comes, goes, or is to lead.
+    /// Adds a machine, removes `node`, or transfers leadership to it.
     pub(crate) fn change(&mut self, world: &mut World, node: u64) {
         match world.rng.below(3) {
             0 => transfer(world, node),
@@ -41,7 +41,7 @@ impl Members {
         self.joining.insert(node);
     }
 
-    /// Goes on with those that join, and lets those go that are members no more.
+    /// Advances pending joins, and retires the machines that have been removed.
     pub(crate) fn tend(&mut self, world: &mut World) {
         if world.now_us < self.next_us {
             return;
@@ -73,7 +73,7 @@ impl Members {
         }
     }
 
-    /// Nobody is on the way in.
+    /// Whether no join is in progress.
     pub(crate) fn settled(&self) -> bool {
         self.joining.is_empty()
     }
@@ -96,7 +96,7 @@ fn remove(world: &mut World, node: u64) {
     let Some(gateway) = world.rng.pick(&gateways).cloned() else {
         return;
     };
-    // With a disk that rots somewhere, unseen as yet, all the others are needed.
+    // If another disk has corruption that may still be undetected, all other nodes are needed.
     let others_rot = world
         .machines
         .iter()
@@ -111,7 +111,7 @@ fn remove(world: &mut World, node: u64) {
     if is_last_copy || others_rot || staying <= KEEP || machine.standing != Standing::In {
         return;
     }
-    // The first node makes what the others work with; nobody would do it in its place.
+    // Node 1 initializes the cluster's state, and no other node would finish that.
     if node == 1 && !gateway.is_founded() {
         return;
     }

@@ -1,4 +1,4 @@
-//! What goes wrong, and when.
+//! Fault injection: which faults occur, and when.
 
 use tollbook_storage::Crash;
 
@@ -6,11 +6,11 @@ use crate::members::{self, Members};
 use crate::plan::Fault;
 use crate::world::{Machine, Standing, World};
 
-/// Strikes from time to time.
+/// Injects faults at random intervals.
 #[derive(Debug)]
 pub(crate) struct Nemesis {
     next_us: u64,
-    /// When the ways that were cut are whole again.
+    /// When the current network partition heals.
     mends_us: u64,
     pub(crate) members: Members,
 }
@@ -64,14 +64,14 @@ impl Nemesis {
                 0 => (true, true),
                 1 => (true, false),
                 2 => (false, true),
-                // Swizzle-clog: every way for itself.
+                // Swizzle-clog: each direction of each link is cut independently.
                 _ => (world.rng.chance(500), world.rng.chance(500)),
             };
             world.net.cut(node, *other, out);
             world.net.cut(*other, node, back);
         }
         let us = match world.rng.below(12) {
-            // Longer than a commit is waited for.
+            // Longer than the commit timeout.
             0 => world.rng.between(15_000_000, 25_000_000),
             _ => world.rng.between(100_000, 6_000_000),
         };
@@ -97,7 +97,7 @@ fn clocks(world: &mut World, node: u64) {
 }
 
 fn crashes(world: &mut World, node: u64) {
-    // Now and then all at once.
+    // Occasionally crash all nodes at once.
     let all = world.rng.chance(100);
     let nodes: Vec<u64> = if all {
         world.machines.keys().copied().collect()
@@ -123,9 +123,9 @@ fn crashes(world: &mut World, node: u64) {
     }
 }
 
-/// What was durable is no more what was written. Rarely, and at one machine of a run: the others
-/// must be able to go on without it, so nobody may be on the way in or out, three must vote, and
-/// the first has made what the others work with.
+/// Corrupts durable data, rarely and on at most one machine per run. The others must be able to
+/// continue without it, so this needs no membership change in progress and at least three voters.
+/// Node 1 is spared until it has initialized the cluster's state.
 fn rots(world: &mut World, node: u64) {
     let allowed = world.plan.faults.contains(&Fault::Disks) && world.plan.nodes > 2;
     let one = world.machines.values().any(|machine| machine.damaged);
@@ -154,8 +154,8 @@ fn rots(world: &mut World, node: u64) {
     }
 }
 
-/// A stopped machine's payload file is deleted, cut or changed. Only if two other members have it
-/// durably, so that it can be repaired even if one of them is removed or rots.
+/// Deletes, truncates or changes a stopped machine's payload file. Only if two other members have
+/// it durably, so that it can be repaired even if one of them is removed or corrupted.
 fn loses_payloads(world: &mut World, node: u64) {
     let Some(machine) = world.machines.get(&node) else {
         return;

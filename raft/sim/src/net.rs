@@ -1,8 +1,8 @@
-//! The network between the processes: late, lossy, cut in halves and one way, and, as the seam
-//! promises, never delivering one message twice or to another node than the one meant.
+//! The simulated network, with delays, losses, and one-way or two-way partitions. As the transport
+//! interface promises, it never delivers a message twice or to the wrong node.
 //!
-//! Processes run one after another in slices of time that are no longer than the shortest way of a
-//! message, so what one says reaches the others in a later slice, in an order that the seed picks.
+//! Processes run one after another, in time slices no longer than the minimum latency. A message
+//! therefore arrives in a later slice, in an order that the seed determines.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,24 +23,24 @@ use tollbook_raft::{
 use crate::rng::Rng;
 use crate::trace::Trace;
 
-/// No message is faster than a slice of time.
+/// The length of a time slice, which is also the minimum latency.
 pub(crate) const SLICE_US: u64 = 1000;
 
-/// How messages fare.
+/// Network conditions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Weather {
-    /// Usual time of one way, at most.
+    /// Maximum usual one-way latency.
     pub(crate) latency_us: u64,
-    /// Of a thousand messages, how many take up to a hundred times as long.
+    /// Messages per thousand that take up to a hundred times as long.
     pub(crate) slow: u64,
-    /// Of a thousand messages or answers, how many are lost.
+    /// Requests and responses per thousand that are lost.
     pub(crate) lost: u64,
-    /// Of a thousand messages on a stream, before how many it breaks.
+    /// Stream messages per thousand at which the stream breaks.
     pub(crate) broken: u64,
 }
 
 impl Weather {
-    /// When all faults are over.
+    /// The conditions after the last fault.
     pub(crate) const FAIR: Self = Self {
         latency_us: 2000,
         slow: 0,
@@ -49,7 +49,7 @@ impl Weather {
     };
 }
 
-/// The network. Clones are the same one.
+/// The network. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Net {
     fabric: Arc<Mutex<Fabric>>,
@@ -61,16 +61,16 @@ struct Fabric {
     rng: Rng,
     trace: Trace,
     weather: Weather,
-    /// Ways on which nothing gets through.
+    /// Directed links that are partitioned.
     cut: BTreeSet<(NodeId, NodeId)>,
     events: BTreeMap<(u64, u64), Event>,
     listeners: BTreeMap<NodeId, Listener>,
     streams: BTreeMap<u64, Stream>,
-    /// Lost messages: who sent one waits for its answer as long as it will.
+    /// Response channels of lost messages, held open so that their senders time out.
     lost: Vec<oneshot::Sender<Result<Bytes, LinkError>>>,
 }
 
-/// A process that takes messages.
+/// A process that accepts messages.
 #[derive(Clone)]
 struct Listener {
     service: Arc<dyn Service>,
@@ -107,7 +107,7 @@ enum Event {
     Break { stream: u64 },
 }
 
-/// Both directions of a stream; lane 0 leads from who opened it.
+/// Both directions of a stream. Lane 0 carries the messages of the node that opened it.
 struct Stream {
     ends: (NodeId, NodeId),
     lanes: [Lane; 2],
@@ -117,7 +117,7 @@ struct Stream {
 struct Lane {
     way: (NodeId, NodeId),
     to: Option<mpsc::Sender<Bytes>>,
-    /// None: the sender's end.
+    /// Delivery times and messages. `None` marks the end of the sender's messages.
     queue: VecDeque<(u64, Option<Bytes>)>,
     last_us: u64,
     room: Arc<Semaphore>,
@@ -142,7 +142,7 @@ impl Net {
         }
     }
 
-    /// The way of one process to the others.
+    /// The transport for one process.
     pub(crate) fn transport(&self, node: NodeId) -> Arc<dyn PeerTransport> {
         Arc::new(Wire {
             node,
@@ -154,7 +154,7 @@ impl Net {
         self.fabric.lock().weather = weather;
     }
 
-    /// Lets nothing through from `from` to `to`, or all again.
+    /// Partitions or restores the link from `from` to `to`.
     pub(crate) fn cut(&self, from: NodeId, to: NodeId, cut: bool) {
         let mut fabric = self.fabric.lock();
         if cut {
@@ -164,12 +164,12 @@ impl Net {
         }
     }
 
-    /// Ends all cuts.
+    /// Heals all partitions.
     pub(crate) fn mend(&self) {
         self.fabric.lock().cut.clear();
     }
 
-    /// The process is gone. Its peers learn it in their time.
+    /// Removes a dead process. Its streams break after a random delay.
     pub(crate) fn died(&self, node: NodeId) {
         let mut fabric = self.fabric.lock();
         // Dropped when the lock is released: it may hold senders into this network.
@@ -179,7 +179,7 @@ impl Net {
         drop(listener);
     }
 
-    /// The simulation is over. Whoever is served holds a way into this network: a circle.
+    /// Ends the simulation. Listeners hold references to this network, so this breaks a cycle.
     pub(crate) fn end(&self) {
         let mut fabric = self.fabric.lock();
         let listeners = std::mem::take(&mut fabric.listeners);
@@ -190,12 +190,12 @@ impl Net {
         drop((listeners, events, streams, lost));
     }
 
-    /// Breaks some streams of a node.
+    /// Breaks all streams of a node, each after a random delay.
     pub(crate) fn break_streams(&self, node: NodeId) {
         self.fabric.lock().break_streams(node);
     }
 
-    /// Delivers what is due.
+    /// Delivers the events that are due.
     pub(crate) fn advance(&self, now_us: u64) {
         self.fabric.lock().now_us = now_us;
         loop {
@@ -230,7 +230,7 @@ impl Net {
                     if let Ok(message) = &message {
                         fabric.trace.delivered(way, message);
                     }
-                    // Who asked may be gone.
+                    // The caller may be gone.
                     drop(answer.send(message));
                 }
             }
@@ -266,7 +266,7 @@ impl Net {
         answer: AnswerSender,
     ) {
         if fabric.cut.contains(&way) {
-            // Sent again until it gets through, or given up.
+            // The request is either retransmitted or lost.
             if fabric.rng.chance(500) {
                 let event = Event::Request {
                     way,
@@ -304,7 +304,7 @@ impl Net {
             } else {
                 Ok(message)
             };
-            // A lost answer is waited for, or the connection breaks with it.
+            // A lost response causes either a timeout or a broken connection.
             if lost && fabric.rng.chance(500) {
                 fabric.lost.push(answer);
             } else {
@@ -317,7 +317,7 @@ impl Net {
         }));
     }
 
-    /// Both ends of a stream, each pumped by its own process.
+    /// Opens a stream. Each end is pumped by a task in its own process.
     fn open(&self, fabric: &mut Fabric, way: (NodeId, NodeId), opened: ChannelSender, by: &Handle) {
         if fabric.cut.contains(&way) {
             return;
@@ -349,7 +349,7 @@ impl Net {
         });
     }
 
-    /// Takes what one end sends, until it ends or the stream breaks.
+    /// Queues the messages of one end until it closes or the stream breaks.
     async fn pump(
         self,
         stream: u64,
@@ -386,7 +386,7 @@ impl Net {
 
 type StreamEnd = (Channel, mpsc::Receiver<Bytes>);
 
-/// The two ends of a stream, each with what it sends, and the lanes that lead to them.
+/// Creates both ends of a stream, each with the receiver of its outgoing messages, and the lanes.
 fn channels(way: (NodeId, NodeId)) -> (StreamEnd, StreamEnd, [Lane; 2]) {
     let (here_send, here_out) = mpsc::channel(CHANNEL_MESSAGES);
     let (here_in, here_receive) = mpsc::channel(CHANNEL_MESSAGES);
@@ -422,7 +422,7 @@ impl Fabric {
         self.rng.chance(lost)
     }
 
-    /// One way's time.
+    /// Draws a one-way latency.
     fn latency(&mut self) -> u64 {
         let Weather {
             latency_us, slow, ..
@@ -451,7 +451,7 @@ impl Fabric {
         Some(Arc::clone(&lane.room))
     }
 
-    /// A message on its way. None overtakes another of its lane.
+    /// Queues a message. Messages of one lane are never reordered.
     fn queue(&mut self, id: u64, lane: usize, message: Option<Bytes>) {
         let broken = self.weather.broken;
         if self.rng.chance(broken) {
@@ -472,7 +472,7 @@ impl Fabric {
         self.after(after, Event::Due { stream: id, lane });
     }
 
-    /// Hands over what has arrived, as long as the receiver has room.
+    /// Delivers the messages that have arrived, while the receiver has room.
     fn due(&mut self, id: u64, lane: usize) {
         let now_us = self.now_us;
         let Some(way) = self
@@ -482,7 +482,7 @@ impl Fabric {
         else {
             return;
         };
-        // On a cut way the messages wait to be sent again; the stream breaks if that lasts.
+        // During a partition, messages wait for retransmission. The stream breaks if it lasts.
         if self.cut.contains(&way.way) {
             let waited = way
                 .queue

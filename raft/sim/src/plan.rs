@@ -1,4 +1,4 @@
-//! What a run may bring: drawn from its seed, and the kinds of faults that are allowed.
+//! The parameters of a run, drawn from its seed and the allowed kinds of faults.
 
 use std::time::Duration;
 
@@ -8,25 +8,24 @@ use tollbook_raft::limits::LOG_ROTATE_EVERY;
 use crate::net::Weather;
 use crate::rng::Rng;
 
-/// Kinds of faults, to leave some out when a failure is looked into.
+/// The kinds of faults. Some can be disabled to investigate a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// Wall clocks jump, and run fast or slow.
     Clocks,
     /// Processes die and machines lose their power.
     Crashes,
-    /// Disks stall, run full, fail to sync, and rot.
+    /// Disks stall, fill up, fail to sync, and corrupt data.
     Disks,
-    /// Members join, leave, and hand over.
+    /// Members join, leave, and transfer leadership.
     Members,
-    /// Messages are late or lost, ways are cut, streams break.
+    /// Messages are delayed or lost, links are partitioned, and streams break.
     Network,
-    /// Processes stand still.
+    /// Processes are paused.
     Pauses,
 }
 
 impl Fault {
-    /// All of them.
     pub const ALL: [Self; 6] = [
         Self::Clocks,
         Self::Crashes,
@@ -36,7 +35,7 @@ impl Fault {
         Self::Pauses,
     ];
 
-    /// As the command line spells it.
+    /// The name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -50,12 +49,12 @@ impl Fault {
     }
 }
 
-/// What a run is asked for, beside its seed.
+/// The options of a run other than its seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// Nodes at the beginning; drawn from the seed where it is not said.
+    /// The initial number of nodes. Drawn from the seed if `None`.
     pub nodes: Option<u64>,
-    /// Kinds of faults that may strike.
+    /// The kinds of faults that may be injected.
     pub faults: Vec<Fault>,
 }
 
@@ -68,14 +67,14 @@ impl Default for Setting {
     }
 }
 
-/// A run as its seed has it.
+/// The parameters drawn from a run's seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) nodes: u64,
     pub(crate) faults: Vec<Fault>,
-    /// How long faults may strike.
+    /// How long faults are injected.
     pub(crate) faults_us: u64,
-    /// Between two faults, at most.
+    /// Maximum time between two faults.
     pub(crate) between_us: u64,
     pub(crate) clients: u64,
     pub(crate) weather: Weather,
@@ -85,7 +84,8 @@ pub(crate) struct Plan {
     pub(crate) keep_entries: u64,
     /// A sync takes up to this long.
     pub(crate) sync_us: u64,
-    /// Between two rotations of the Raft log, if the run is to have any.
+    /// Interval between rotations of the Raft log. `None` keeps the default, which is longer than a
+    /// run.
     pub(crate) rotate_us: Option<u64>,
 }
 

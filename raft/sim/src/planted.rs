@@ -1,4 +1,4 @@
-//! Bugs that are there on purpose, and how many seeds it takes to find each.
+//! Deliberately planted bugs, and how many seeds it takes to find each.
 
 use tollbook_state::planted::{Bug, plant};
 
@@ -7,12 +7,11 @@ use crate::{Setting, Violation, run};
 /// Seeds within which each bug must be found.
 pub const SEEDS_LIMIT: u64 = 100;
 
-/// What a planted bug came to.
+/// The result of searching for a planted bug.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// The bug.
     pub bug: Bug,
-    /// What it violated, and how many seeds that took; none within the limit.
+    /// The violation, and the number of seeds tried. `None` if not found within the limit.
     pub found: Option<(Violation, u64)>,
 }
 

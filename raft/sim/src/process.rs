@@ -1,8 +1,8 @@
-//! A simulated process: a runtime of its own, whose clock moves only when the world says so.
+//! A simulated process: a separate runtime, whose clock moves only when the world advances it.
 //!
-//! A runtime per process, not one for all: dropping it ends every task of the process at whatever
-//! await it stands, openraft's own included, as a `kill -9` does; nothing in the code under test
-//! needs to know. [`Process::die_after`] stops it between two polls of any of its tasks.
+//! Dropping the runtime ends all of the process's tasks, including openraft's, wherever they are
+//! suspended. This acts like `kill -9`, and needs no support from the code under test.
+//! [`Process::die_after`] stops the process between any two polls.
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,29 +21,29 @@ use tollbook_state::command::Micros;
 use crate::gateway::Gateway;
 use crate::rng::Rng;
 
-/// How far a process has come. Shared by the process and the world.
+/// The lifecycle stage of a process. Shared by the process and the world.
 #[derive(Debug)]
 pub(crate) enum Stage {
     Starting,
-    /// It does not start, and says why.
+    /// It failed to start, with this error.
     Refused(String),
     Serving(Box<Gateway>),
-    /// It ended itself.
+    /// It stopped itself after a failure.
     Failed(String),
-    /// It ended because it was asked to.
+    /// It stopped on request.
     Stopped,
 }
 
 /// How a process ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProcessEnd {
-    /// It was asked to.
+    /// It stopped on request.
     Asked,
-    /// By itself, and why.
+    /// It stopped itself, for this reason.
     Itself(String),
 }
 
-/// What the world sees of a process. Clones are the same.
+/// The world's view of a process's stage. Clones share the stage.
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
     stage: Arc<Mutex<Stage>>,
@@ -66,7 +66,7 @@ impl Watch {
         }
     }
 
-    /// The first reason to end is the one that counts.
+    /// Sets the stage, unless the process has already ended.
     pub(crate) fn set(&self, stage: Stage) {
         let mut now = self.stage.lock();
         match &*now {
@@ -75,7 +75,7 @@ impl Watch {
         }
     }
 
-    /// The node, if it serves.
+    /// The process's gateway, if it is serving.
     pub(crate) fn gateway(&self) -> Option<Gateway> {
         match &*self.stage.lock() {
             Stage::Serving(gateway) => Some(Gateway::clone(gateway)),
@@ -84,8 +84,8 @@ impl Watch {
     }
 }
 
-/// The gateway in a stage holds the node, whose hooks hold the stage: a circle, and the whole state
-/// of a process would stay in memory.
+/// Breaks a reference cycle that would leak the process's state: the stage holds the gateway and
+/// its node, whose hooks hold the stage.
 impl Drop for Process {
     fn drop(&mut self) {
         *self.watch.stage.lock() = Stage::Stopped;
@@ -95,9 +95,9 @@ impl Drop for Process {
 /// A machine's clocks. They outlive its processes.
 #[derive(Clone, Debug)]
 pub(crate) struct Clocks {
-    /// Parts of a million by which they run fast.
+    /// How fast the clocks run relative to the simulation, in parts per million.
     pub(crate) drift_ppm: i64,
-    /// The wall clock, on top of the time since the simulation began.
+    /// The wall clock's offset from the time since the simulation began.
     wall_us: Arc<AtomicI64>,
     /// The machine's time at the beginning of the slice.
     slice_us: Arc<AtomicU64>,
@@ -112,7 +112,7 @@ impl Clocks {
         }
     }
 
-    /// Somebody sets the wall clock.
+    /// Steps the wall clock.
     pub(crate) fn jump(&self, by_us: i64) {
         self.wall_us.fetch_add(by_us, Ordering::Relaxed);
     }
@@ -140,7 +140,7 @@ impl Clocks {
 pub(crate) struct Process {
     runtime: Runtime,
     clocks: Clocks,
-    /// The machine's time at which the process began, and what its runtime called that.
+    /// The machine's time at which the process began, and the runtime's instant at that time.
     began_us: u64,
     began: Instant,
     pub(crate) watch: Watch,
@@ -160,7 +160,7 @@ impl Process {
             .start_paused(true)
             // So that a process can be stopped between any two polls.
             .event_interval(1)
-            // A panic ends a process; here it must not pass unseen.
+            // A panic must end the process, and not go unnoticed.
             .unhandled_panic(UnhandledPanic::ShutdownRuntime)
             .rng_seed(RngSeed::from_bytes(&rng.next().to_le_bytes()))
             .build()
@@ -188,7 +188,7 @@ impl Process {
         }
     }
 
-    /// The machine stood still until `world_us`, and finds that its clock has moved.
+    /// Resumes a machine that was paused until `world_us`, and advances its clock.
     pub(crate) fn wake_at(&self, world_us: u64) {
         let until = self.instant(world_us);
         self.runtime.block_on(async {
@@ -197,7 +197,7 @@ impl Process {
         });
     }
 
-    /// Runs for so many polls of its tasks and no longer.
+    /// Runs the process for this many polls, then kills it.
     pub(crate) fn die_after(self, from_us: u64, polls: u64) {
         self.set_slice(from_us);
         let mut left = polls;
@@ -209,14 +209,14 @@ impl Process {
             context.waker().wake_by_ref();
             Poll::Pending
         });
-        // A panic is as good an end as any other.
+        // Ignore a panic: the process is being killed anyway.
         drop(catch_unwind(AssertUnwindSafe(|| {
             self.runtime.block_on(polls);
         })));
         drop(self);
     }
 
-    /// Runs something in the process.
+    /// Spawns a task in the process.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.runtime.spawn(task));
     }

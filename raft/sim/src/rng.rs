@@ -1,6 +1,6 @@
-//! All chance of a run: one seed, and streams that fork from it.
+//! The randomness of a run: one seed, and generators that are forked from it.
 
-/// A stream of chance. Small, fast, and the same on every machine.
+/// A small and fast random number generator, with the same output on every machine.
 #[derive(Clone, Debug)]
 pub(crate) struct Rng(u64);
 
@@ -17,12 +17,12 @@ impl Rng {
         mixed ^ (mixed >> 31)
     }
 
-    /// A stream of its own, so that what one part draws does not move another's.
+    /// An independent generator, so that one component's draws do not affect another's.
     pub(crate) const fn fork(&mut self) -> Self {
         Self(self.next() ^ 0x6A09_E667_F3BC_C908)
     }
 
-    /// 0 to `bound - 1`; 0 of an empty range.
+    /// A number from 0 to `bound - 1`, or 0 if `bound` is 0.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.next().checked_rem(bound).unwrap_or(0)
     }
@@ -32,7 +32,7 @@ impl Rng {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True in `of_thousand` of a thousand.
+    /// True with a probability of `of_thousand` in a thousand.
     pub(crate) fn chance(&mut self, of_thousand: u64) -> bool {
         self.below(1000) < of_thousand
     }

@@ -1,4 +1,4 @@
-//! What a node signs, and what it writes down before it does.
+//! A simulated node's cosigning key, promises and signed checkpoints.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -24,7 +24,7 @@ pub(crate) fn node_key(node: u64) -> NodeKey {
     NodeKey::from_seed(&format!("n{node}.sim.example"), &seed).expect("the name is a key's")
 }
 
-/// A machine's promises and notes, which outlive its processes. Written is durable.
+/// A machine's promises and checkpoints, which outlive its processes. Writes are durable at once.
 #[derive(Clone, Debug)]
 pub(crate) struct Signatures {
     node: u64,
@@ -51,7 +51,7 @@ impl Signatures {
         self.inner.lock().promised
     }
 
-    /// The notes that were kept, by size.
+    /// The stored checkpoints, by size.
     pub(crate) fn notes(&self) -> BTreeMap<u64, String> {
         self.inner.lock().notes.clone()
     }
@@ -106,7 +106,7 @@ impl Notebook for Signatures {
     }
 }
 
-/// Where a process's cosigner is found, once it has one.
+/// Holds a process's cosigner once it has been created.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Desk {
     cosigner: Arc<Mutex<Option<Cosigner>>>,
@@ -117,8 +117,8 @@ impl Desk {
         *self.cosigner.lock() = Some(cosigner);
     }
 
-    /// All that nodes ask each other here is to cosign. Who signs holds the desk: a cosigner holds
-    /// the node, and the node this.
+    /// The handler for peer requests, all of which are for the cosigner. It holds a weak reference,
+    /// because the cosigner holds the node, and the node holds this handler.
     pub(crate) fn answers(&self) -> AskHook {
         let cosigner = Arc::downgrade(&self.cosigner);
         Arc::new(move |from, message| {

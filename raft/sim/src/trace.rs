@@ -1,5 +1,5 @@
-//! What happened, in order: a running hash that two runs of one seed must share, and, where
-//! somebody looks, the lines.
+//! The ordered events of a run: a running hash that must be equal for two runs of one seed, and
+//! optionally a line of text for each event.
 
 use std::fmt::Arguments;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use blake3::Hasher;
 use parking_lot::Mutex;
 
-/// The trace of one run. Clones are the same trace.
+/// The trace of one run. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Trace {
     inner: Arc<Mutex<Inner>>,
@@ -34,17 +34,17 @@ impl Trace {
         }
     }
 
-    /// The time that events bear from here on.
+    /// Sets the timestamp of the following events.
     pub(crate) fn at(&self, now_us: u64) {
         self.inner.lock().now_us = now_us;
     }
 
-    /// The simulation's time, by no node's clock.
+    /// The simulation's time, independent of any node's clock.
     pub(crate) fn now_us(&self) -> u64 {
         self.inner.lock().now_us
     }
 
-    /// Notes an event of `node` (0: the simulation's own).
+    /// Records an event of `node`, or of the simulation itself if `node` is 0.
     pub(crate) fn note(&self, node: u64, what: Arguments<'_>) {
         let mut inner = self.inner.lock();
         let line = format!("{:>9} n{node} {what}", inner.now_us / 1000);
@@ -56,7 +56,7 @@ impl Trace {
         }
     }
 
-    /// Bytes that went from one node to another: in the hash, not among the lines.
+    /// Adds a delivered message to the hash, without printing a line.
     pub(crate) fn delivered(&self, way: (u64, u64), bytes: &[u8]) {
         let mut inner = self.inner.lock();
         let (now_us, length) = (inner.now_us, bytes.len() as u64);

@@ -1,5 +1,5 @@
-//! What clients ask for: servers, policies, grants, calls. Tables of a policy are a function of
-//! its digest, so that the oracle knows them without having seen them put.
+//! Generates client commands for servers, policies, grants and calls. A policy's tables are a
+//! function of its digest, so the oracle can derive them without seeing the command.
 
 use tollbook_state::command::{
     CallId, Cause, Charge, Command, Controls, CredentialId, CredentialPut, Decision, Element,
@@ -15,19 +15,19 @@ use crate::rng::Rng;
 pub(crate) const SERVERS: u64 = 2;
 /// Policies whose revisions change.
 pub(crate) const POLICIES: u64 = 3;
-/// Grants that are live at a time, about.
+/// The approximate number of active grants.
 pub(crate) const GRANTS: u64 = 6;
-/// The policy of the grant whose quota is used up at the end, when all faults are over.
+/// The policy of [`LAST_GRANT`].
 pub(crate) const LAST_POLICY: &str = "last";
-/// That grant.
+/// The grant whose quota is used up at the end of a run, after the last fault.
 pub(crate) const LAST_GRANT: GrantId = GrantId(*b"grantlast000");
-/// Its quota, a day's.
+/// The daily quota of [`LAST_GRANT`].
 pub(crate) const LAST_QUOTA: u64 = 50;
-/// The label of what its tool `read` brings.
+/// The label of the results of its tool `read`.
 pub(crate) const LABEL: &str = "public";
-/// The sum from which on its tool `send` is denied.
+/// The label counter value at which its tool `send` is denied.
 pub(crate) const SEEN_LIMIT: u64 = 1_000;
-/// How many must approve a call of its tool `refund`.
+/// The number of approvals that a call of its tool `refund` needs.
 pub(crate) const PEOPLE: u8 = 2;
 
 pub(crate) fn genesis(origin: &str, log_key: String, members: Vec<(u32, String)>) -> Command {
@@ -66,7 +66,7 @@ pub(crate) fn part_id(GrantId(mut id): GrantId, number: u64) -> GrantId {
     GrantId(id)
 }
 
-/// The grant with the token, for the ID of a grant or a part as records have it.
+/// The ID of the grant that holds the token, given a grant's or part's ID from a record.
 pub(crate) fn whole_grant(id: &str) -> String {
     format!("grant{}", id.get(5..).unwrap_or_default())
 }
@@ -75,7 +75,7 @@ pub(crate) fn policy_name(number: u64) -> String {
     format!("policy-{number}")
 }
 
-/// A server in its next revision.
+/// A command that creates the next revision of a server.
 pub(crate) fn server_put(state: &State, number: u64, rng: &mut Rng) -> Command {
     let id = server_id(number);
     let name = state
@@ -225,7 +225,7 @@ fn token(rng: &mut Rng) -> TokenHash {
     TokenHash(token)
 }
 
-/// Something that may happen to credentials. The state cannot open them, so any bytes will do.
+/// A random credential command. The state does not decrypt credentials, so any bytes will do.
 pub(crate) fn vault(state: &State, rng: &mut Rng) -> VaultCommand {
     let newest = state.vault().and_then(tollbook_state::VaultRow::newest);
     let sealed = |number: u32, rng: &mut Rng| {
@@ -282,7 +282,7 @@ pub(crate) fn vault(state: &State, rng: &mut Rng) -> VaultCommand {
     }
 }
 
-/// Another token for the grant; the former one stays valid for a moment.
+/// Rotates the grant's token. The previous token stays valid for a second.
 pub(crate) fn rotate(grant: &Grant, now: Micros, rng: &mut Rng) -> Command {
     Command::GrantRotate(GrantRotate {
         actor: "sim".into(),
@@ -293,7 +293,7 @@ pub(crate) fn rotate(grant: &Grant, now: Micros, rng: &mut Rng) -> Command {
     })
 }
 
-/// A call, or several, decided by what this node knows: which may be old.
+/// An intent for one or more calls, evaluated on this node's state, which may be stale.
 pub(crate) fn intent(state: &State, grant: &Grant, calls: &[CallId], rng: &mut Rng) -> Command {
     let policy = grant.policy.as_deref().and_then(|name| state.policy(name));
     let limits = policy.map(|policy| limits_of(policy.digest));
@@ -335,7 +335,7 @@ fn decide(limits: Option<&[LimitRow]>, rng: &mut Rng) -> Decision {
     Decision::Allow { charges }
 }
 
-/// One call of [`LAST_GRANT`] that takes one of its quota.
+/// An intent for one call that uses one unit of the quota of [`LAST_GRANT`].
 pub(crate) fn last_intent(state: &State, call: CallId) -> Option<Command> {
     let grant = state.grant(&LAST_GRANT)?;
     let policy = state.policy(LAST_POLICY)?;
@@ -397,7 +397,7 @@ fn element(call: CallId, decision: Decision) -> Element {
     }
 }
 
-/// How a call that was sent ends.
+/// A random outcome for a call that was sent.
 pub(crate) fn outcome(call: CallId, rng: &mut Rng) -> Command {
     let (status, never_reached) = match rng.below(20) {
         0..=3 => (Status::NotSent, true),
@@ -411,7 +411,7 @@ pub(crate) fn outcome(call: CallId, rng: &mut Rng) -> Command {
     ended(call, status, never_reached)
 }
 
-/// How a call that was admitted too late to be sent ends.
+/// The outcome of a call that was admitted too late to be sent.
 pub(crate) fn not_sent(call: CallId) -> Command {
     ended(call, Status::NotSent, true)
 }
@@ -427,7 +427,7 @@ fn ended(call: CallId, status: Status, never_reached: bool) -> Command {
     })
 }
 
-/// Closes what is overdue by the log's time.
+/// Closes the calls that are overdue by Raft log time.
 pub(crate) const fn settle(before: Micros) -> Command {
     Command::Settle { before }
 }

@@ -1,7 +1,7 @@
-//! The world: machines, the network, the faults between them, and time.
+//! The simulated world: machines, the network, faults and time.
 //!
-//! A run has three parts. Faults strike while clients work; then all faults end and the cluster
-//! has a bounded time to heal and to serve; then what is left is looked at.
+//! A run has three phases. First, faults are injected while clients work. Then all faults end, and
+//! the cluster must recover and serve within a bounded time. Finally the invariants are checked.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +26,12 @@ use crate::signer::{Desk, Signatures};
 use crate::trace::Trace;
 use crate::workload::{self, LAST_QUOTA};
 
-/// Name of the simulated log.
+/// The log ID of the simulated audit log.
 const ORIGIN: &str = "sim.example/tollbook/1";
 /// Where wall clocks begin: 2026-11-24T10:00:00Z.
 const EPOCH_US: i64 = 1_795_514_400_000_000;
-/// After the faults, by when the cluster must serve again and have served all that is left.
+/// The time after the last fault within which the cluster must recover and serve the remaining
+/// quota.
 const HEAL_US: u64 = 60_000_000;
 /// Time for a purge, beyond two rotations that each wait for a member.
 const PURGE_MARGIN_US: u64 = 10_000_000;
@@ -42,29 +43,29 @@ pub(crate) struct Machine {
     signatures: Signatures,
     boots: u64,
     pub(crate) process: Option<Process>,
-    /// When it is started again, if it is down.
+    /// When it restarts, if it is down.
     pub(crate) starts_us: Option<u64>,
-    /// Until when it stands still.
+    /// When its pause ends, if it is paused.
     pub(crate) stands_until_us: Option<u64>,
-    /// A disk fault struck since its last start, so that its end is no surprise.
+    /// A disk fault was injected since its last start, so the process is allowed to fail.
     pub(crate) excused: bool,
-    /// Somebody damaged what was durable: it is not to be trusted again.
+    /// Its durable data was corrupted, so it is no longer trusted.
     pub(crate) damaged: bool,
     pub(crate) standing: Standing,
 }
 
-/// A machine's place in the cluster.
+/// A machine's membership status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// A member, or on the way to be one.
+    /// A member, or joining.
     In,
-    /// Somebody asked for its removal.
+    /// Its removal has been requested.
     Leaving,
-    /// Removed, and off for good.
+    /// Removed, and permanently off.
     Out,
 }
 
-/// Everything.
+/// The complete state of a simulation.
 pub(crate) struct World {
     pub(crate) now_us: u64,
     pub(crate) rng: Rng,
@@ -76,10 +77,10 @@ pub(crate) struct World {
     pub(crate) witness: Witness,
     numbers: Numbers,
     key: Arc<LogKey>,
-    /// Clients go on working.
+    /// Whether starting processes run clients.
     working: bool,
-    /// The newest entry that a removed machine had applied: its clients were told of it, perhaps
-    /// before the others heard that it is committed.
+    /// The newest entry that a removed machine had applied. Its clients may have seen the result
+    /// before the other nodes learned that it is committed.
     told_by_removed: u64,
 }
 
@@ -109,7 +110,7 @@ impl World {
         world
     }
 
-    /// A machine with an empty disk, which starts at once.
+    /// Adds a machine with an empty disk, which starts immediately.
     pub(crate) fn add_machine(&mut self, node: u64) {
         let Plan {
             drift_ppm, skew_us, ..
@@ -140,7 +141,7 @@ impl World {
         self.machines.insert(node, machine);
     }
 
-    /// The machine is no member any more, and is turned off for good.
+    /// Permanently turns off a machine that is no longer a member.
     pub(crate) fn retire(&mut self, node: u64) {
         let known = self
             .machines
@@ -158,14 +159,14 @@ impl World {
         }
     }
 
-    /// Runs something in a process.
+    /// Spawns a task in a node's process, if it is running.
     pub(crate) fn spawn(&self, node: u64, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(process) = self.machines.get(&node).and_then(|m| m.process.as_ref()) {
             process.spawn(task);
         }
     }
 
-    /// One slice of time for everybody, in an order of chance.
+    /// Runs every machine for one time slice, in random order.
     pub(crate) fn slice(&mut self) {
         let until = self.now_us + SLICE_US;
         self.trace.at(self.now_us);
@@ -210,7 +211,8 @@ impl World {
         self.bury(node, Crash::Process, None);
     }
 
-    /// A process ended by itself. Only faults of its disk excuse that.
+    /// Handles a process that stopped itself. That is a violation unless its disk had a fault or it
+    /// is being removed.
     fn surprise(&mut self, node: u64, why: &str) {
         if let Some(machine) = self.machines.get(&node)
             && !machine.excused
@@ -252,7 +254,7 @@ impl World {
             }));
             let (disk, failed) = (machine.disk.clone(), watch.clone());
             options.on_failure = Arc::new(move |failure| {
-                // The process is gone by the time that anything else would happen.
+                // Stop the disk now: a real process would be gone before it could write again.
                 disk.stop();
                 failed.set(Stage::Failed(chain(failure)));
             });
@@ -284,7 +286,7 @@ impl World {
         machine.process = Some(process);
     }
 
-    /// The process is gone, and starts again after a while.
+    /// Drops the process, applies the crash to its disk, and schedules a restart.
     pub(crate) fn bury(&mut self, node: u64, crash: Crash, starts_us: Option<u64>) {
         let after = self.rng.between(10_000, 2_000_000);
         let now_us = self.now_us;
@@ -297,7 +299,7 @@ impl World {
         self.net.died(node);
     }
 
-    /// Kills the process after so many polls of its tasks.
+    /// Kills the process after a random number of polls, and restarts it after `away_us`.
     pub(crate) fn kill(&mut self, node: u64, crash: Crash, away_us: u64) {
         let polls = self.rng.below(60);
         let now_us = self.now_us;
@@ -315,7 +317,7 @@ impl World {
         self.witness.violation()
     }
 
-    /// All faults are over: everything runs, and nothing else goes wrong.
+    /// Ends all faults, and restarts the machines that are down.
     pub(crate) fn end_faults(&mut self) {
         self.trace.note(0, format_args!("all faults are over"));
         self.net.mend();
@@ -330,8 +332,8 @@ impl World {
         }
     }
 
-    /// Uses up the last grant's quota through whatever nodes serve. Returns when it is denied, or
-    /// too late. `tend` looks after members that come and go, and says whether none is on its way.
+    /// Uses up the last grant's quota through all serving nodes, until a call is denied or time
+    /// runs out. `tend` advances membership changes, and returns whether none is pending.
     pub(crate) fn serve_the_rest(
         &mut self,
         mut tend: impl FnMut(&mut Self) -> bool,
@@ -382,10 +384,12 @@ impl World {
         })
     }
 
-    /// All run, have applied the same, and have the whole book and a note that vouches for it.
+    /// Whether all members run, have applied the same entries, and have the whole audit log and a
+    /// signed checkpoint.
     fn all_serve(&self) -> bool {
         let counts = self.machines.values().filter(|machine| machine.counts());
-        // A damaged one that still runs may have told its clients of what the others lack yet.
+        // Include damaged nodes that still run: they may have acknowledged entries that others
+        // lack.
         let applied: Vec<u64> = self
             .machines
             .values()
@@ -397,14 +401,14 @@ impl World {
         same && counts.peek().is_some() && counts.all(Machine::serves)
     }
 
-    /// Looks at what is left.
+    /// Checks the end-of-run invariants, and returns the number of audit records.
     pub(crate) fn judge(&self, healing: Healing) -> Result<usize, Violation> {
         let whole = self.machines.iter().filter(|(_, machine)| !machine.damaged);
         let segments: BTreeMap<u64, _> = whole
             .map(|(node, machine)| (*node, machine.disk.segments()))
             .collect();
         let violation = |invariant, what| Violation { invariant, what };
-        // Members have all of it by now, and `identical` holds the others against it.
+        // Every member has the whole audit log by now, and `identical` compares the copies.
         let member = self.machines.iter().find(|(_, machine)| machine.counts());
         let book = member.map_or_else(
             || Ok(Book::default()),
@@ -471,7 +475,7 @@ impl Drop for World {
 }
 
 impl Machine {
-    /// It is a member whose disk nobody damaged.
+    /// Whether it is a member whose disk was not corrupted.
     fn counts(&self) -> bool {
         !self.damaged && self.standing != Standing::Out
     }
@@ -499,7 +503,7 @@ impl Machine {
     }
 }
 
-/// What a process is made of.
+/// The inputs of a process.
 struct Parts {
     node: u64,
     start: u64,
@@ -518,7 +522,7 @@ struct Parts {
     rng: Rng,
 }
 
-/// A process from its start to its end.
+/// The main function of a process.
 async fn live(options: ClusterOptions, parts: Parts, watch: Watch) {
     let engine = match Memory::open(&parts.disk) {
         Ok(engine) => engine,
@@ -567,7 +571,7 @@ async fn live(options: ClusterOptions, parts: Parts, watch: Watch) {
     watch.set(Stage::Stopped);
 }
 
-/// The error and what caused it.
+/// Formats an error with its chain of causes.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

@@ -1,4 +1,4 @@
-//! A few seeds in each run of the tests, every seed that ever failed, and that a seed repeats.
+//! Runs a few seeds and every seed that has ever failed, and checks that runs are deterministic.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +21,7 @@ fn what_must_hold_holds_over_a_few_seeds() {
     for seed in 0..SEEDS {
         records += holds(seed, &Setting::default()).records;
     }
-    // A simulation in which nothing happens holds anything.
+    // A simulation in which nothing happens would satisfy every invariant.
     assert!(records > 100 * usize::try_from(SEEDS).unwrap());
 }
 

@@ -1,4 +1,4 @@
-//! A client whose calls have labels, read `seen` or ask, and the people who decide on them.
+//! A client whose calls have labels, read `seen` or need approval, and their approvers.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::rng::Rng;
 use crate::workload::{self, LABEL, LAST_GRANT, PEOPLE, SEEN_LIMIT};
 
 impl Gateway {
-    /// It uses the one grant that nobody changes, and takes nothing of its quota.
+    /// Uses the last grant, which is never changed, without using its quota.
     pub(super) async fn controlled_client(self, mut rng: Rng) {
         loop {
             sleep(Duration::from_millis(rng.between(1, 700))).await;
@@ -93,7 +93,7 @@ impl Gateway {
     }
 }
 
-/// What a person does next, by what this node knows.
+/// An approver's next command, based on this node's state.
 fn decision(state: &State, rng: &mut Rng) -> ToolCommand {
     let person = format!("approver-{}", rng.below(3));
     if state.staff_member(&person).is_none() {

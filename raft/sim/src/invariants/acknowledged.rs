@@ -1,6 +1,6 @@
-//! What a client was told is in the book, where it was told, for ever; and what it was told is
-//! refused is not. An intent is on a quorum's disks before the server hears of the call, an outcome
-//! before the client gets the result. Each variant of `CommitError` says whether it is certain.
+//! Every acknowledged command stays in the audit log at the reported index, and no rejected command
+//! is in it. An intent is on a quorum's disks before the server sees the call, and an outcome
+//! before the client gets the result. Each `CommitError` variant says whether it is definite.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +57,7 @@ fn told(
             }
             ElementResult::NotRun(call) => has_no_intent(*call, intents),
         }),
-        // The same start again is no news.
+        // A repeated start writes no record.
         CommandResult::Recorded { count: 0, .. } => Ok(()),
         CommandResult::Recorded { first, count: _ } => {
             let kind = if matches!(

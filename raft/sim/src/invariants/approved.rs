@@ -1,5 +1,5 @@
-//! A call that a rule asks about passes only if enough different people approved and none refused,
-//! and each approval lets at most one call reach its server.
+//! A call that requires approval passes only if enough distinct approvers approved it and none
+//! rejected it, and each approval lets at most one call reach its server.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use super::{Evidence, Witness};
 use crate::book::{Entry, call_text};
 
-/// What the book has of one call so far.
+/// The state of one call, according to the records read so far.
 #[derive(Debug, PartialEq, Eq)]
 enum Life {
     Denied,
     Open,
-    /// Closed without knowing how it ended.
+    /// Closed with an unknown outcome.
     Unknown,
     Ended,
 }

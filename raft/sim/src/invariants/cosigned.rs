@@ -1,6 +1,6 @@
-//! Signed roots never fork: of one size there is one root, at all nodes and for ever, and it is
-//! the one of the book. A node signs only what is committed, applied and synced to its own disk,
-//! and the size and root that it signs are on that disk before the signature leaves it.
+//! Signed roots never fork: each size has one root, on all nodes and at all times, and it is the
+//! audit log's root. A node signs only records that are committed, applied and synced to its own
+//! disk, and persists the size and root before the signature leaves the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,11 @@ use tollbook_storage::Disk;
 
 use super::{Evidence, Witness};
 
-/// What was offered for signing, and by whom first.
+/// The root offered for signing at each size, and the first node to offer it.
 #[derive(Debug, Default)]
 pub(super) struct Roots {
     by_size: BTreeMap<u64, (u64, [u8; 32])>,
-    /// Nodes whose disk has rotted.
+    /// Nodes whose disk has been corrupted.
     rotten: BTreeSet<u64>,
 }
 
@@ -30,8 +30,8 @@ impl Roots {
         disk: &Disk,
     ) -> Result<(), String> {
         let Sealed { size, root, .. } = sealed;
-        // Nobody reads all of a book before signing its end: what was durable and has rotted since
-        // is found by who verifies it.
+        // A node does not reread its whole audit log before signing. Later corruption of durable
+        // data is found by verification instead.
         if !self.rotten.contains(&node) {
             let durable = is_durable(*size, disk);
             durable.map_err(|what| format!("node {node} may sign {size}: {what}"))?;
@@ -51,10 +51,10 @@ impl Roots {
     }
 }
 
-/// Signed is only what outlives a loss of power: the segments, and the log that makes them.
+/// Checks that the segments up to `size`, and their Raft entries, would survive a power loss.
 fn is_durable(size: u64, disk: &Disk) -> Result<(), String> {
     let mut newest = (0, 0);
-    // The record before the size stands in the last segment that begins below it.
+    // The last signed record is in the last segment that starts below `size`.
     if let Some((_, bytes)) = disk.durable_segments().range(..size).next_back() {
         let mut rest = bytes.as_slice();
         while let Ok(Some(frame)) = next_frame(rest) {
@@ -69,7 +69,7 @@ fn is_durable(size: u64, disk: &Disk) -> Result<(), String> {
         return Err(format!("{} records are durable", newest.0));
     }
     match disk.durable_log() {
-        // The log behind a durable state may be gone.
+        // Entries that a durable state covers may have been purged.
         None => Ok(()),
         Some(last) if last >= newest.1 => Ok(()),
         Some(last) => Err(format!(

@@ -1,6 +1,6 @@
-//! After all faults the cluster heals within a bounded time, serves the whole remaining quota and
-//! not one more, and each node's book verifies, as it would for an auditor who has nothing but its
-//! files. Every run ends so, whatever struck before.
+//! After the last fault, the cluster recovers within a bounded time and serves exactly the
+//! remaining quota. Each node's audit log verifies from its files alone, as it would for an
+//! auditor. Every run ends with this check, whatever its faults were.
 
 use std::collections::BTreeMap;
 
@@ -12,17 +12,17 @@ use tollbook_audit::verify::{Depth, NoteFile, Stop, Verifier};
 use crate::book::{Book, grant_text};
 use crate::workload::{LAST_GRANT, LAST_QUOTA};
 
-/// What came of serving when all faults were over.
+/// The results of the calls made after the last fault.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Healing {
     /// Calls of the last grant that were admitted.
     pub(crate) admitted: u64,
-    /// Those of which nobody knows.
+    /// Calls with an unknown result.
     pub(crate) unknown: u64,
 }
 
 impl Healing {
-    /// The quota was used up and not exceeded.
+    /// Checks that the quota was used up and not exceeded.
     pub(crate) fn check(self, book: &Book) -> Result<(), String> {
         let last = grant_text(LAST_GRANT);
         let admitted = book
@@ -42,7 +42,7 @@ impl Healing {
     }
 }
 
-/// The verifier's word on one node's book.
+/// Runs the verifier on one node's audit log.
 pub(crate) fn verify(
     key: &VerifierKey,
     segments: &BTreeMap<u64, Vec<u8>>,

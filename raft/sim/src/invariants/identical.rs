@@ -1,5 +1,5 @@
-//! Records are identical on all nodes, byte for byte: every replica makes them from the entries of
-//! the log, in their order.
+//! Records are identical on all nodes, byte for byte, because every replica derives them from the
+//! same Raft entries in the same order.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use tollbook_audit::frame::{Frame, next_frame};
 
 use super::{Evidence, Witness};
 
-/// The frames of each applied entry, as the first node made them.
+/// The frame hashes of each applied entry, from the first node that applied it.
 #[derive(Debug, Default)]
 pub(super) struct Frames(BTreeMap<u64, (u64, Vec<[u8; 32]>)>);
 
@@ -48,7 +48,7 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), S
     Ok(())
 }
 
-/// Without what a crash tore at the end: a machine that was turned off for good keeps that.
+/// Strips a tail torn by a crash, which remains on a machine that never restarts.
 fn whole(bytes: &[u8]) -> &[u8] {
     let mut rest = bytes;
     while let Ok(Some(frame)) = next_frame(rest) {

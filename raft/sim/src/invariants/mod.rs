@@ -1,4 +1,4 @@
-//! What must hold whatever happens: one file each, which names where it is promised.
+//! The invariants that must hold under any faults. Each has its own file, which states it.
 
 mod acknowledged;
 mod approved;
@@ -30,12 +30,12 @@ use crate::history;
 pub(crate) use self::heal::{Healing, verify};
 pub(crate) use self::purged::check_purged;
 
-/// Something that must hold and does not.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Name of the invariant: its file.
+    /// The invariant's name, which is also its file's.
     pub invariant: &'static str,
-    /// What was found.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -45,7 +45,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Looks on while the simulation runs. Clones are the same witness.
+/// Checks invariants while the simulation runs. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Witness {
     seen: Arc<Mutex<Seen>>,
@@ -59,7 +59,7 @@ struct Seen {
 }
 
 impl Witness {
-    /// A node made these frames of the entry.
+    /// Records the frames that a node produced for an entry.
     pub(crate) fn applied(&self, node: u64, index: u64, frames: &[Frame]) {
         let mut seen = self.seen.lock();
         if let Err(what) = seen.frames.applied(node, index, frames) {
@@ -67,7 +67,7 @@ impl Witness {
         }
     }
 
-    /// A node may sign this, it says. Its disk is as it is now.
+    /// Records that a node offers a seal for signing, and checks it against the node's disk.
     pub(crate) fn offered(&self, node: u64, sealed: &Sealed, disk: &Disk) {
         let mut seen = self.seen.lock();
         if let Err(what) = seen.roots.offered(node, sealed, disk) {
@@ -75,12 +75,12 @@ impl Witness {
         }
     }
 
-    /// What was durable on a node's disk is no more what was written.
+    /// Records that durable data on a node's disk has been corrupted.
     pub(crate) fn rots(&self, node: u64) {
         self.seen.lock().roots.rots(node);
     }
 
-    /// A node has promised to sign this.
+    /// Records a node's promise to sign this size and root.
     pub(crate) fn promised(&self, node: u64, size: u64, root: [u8; 32]) {
         let mut seen = self.seen.lock();
         if let Err(what) = seen.roots.promised(node, size, root) {
@@ -88,7 +88,7 @@ impl Witness {
         }
     }
 
-    /// Something went wrong that no fault excuses.
+    /// Records a violation that no injected fault explains.
     pub(crate) fn violate(&self, invariant: &'static str, what: String) {
         self.seen.lock().violate(invariant, what);
     }
@@ -104,24 +104,24 @@ impl Seen {
     }
 }
 
-/// What is left when the simulation is over.
+/// The data that is checked at the end of a run.
 pub(crate) struct Evidence<'a> {
     pub(crate) history: &'a history::Inner,
-    /// The segments of each node whose disk nobody damaged.
+    /// The segments of each node whose disk was not corrupted.
     pub(crate) segments: &'a BTreeMap<u64, BTreeMap<u64, Vec<u8>>>,
-    /// The payload files of each member whose log nobody damaged.
+    /// The payload files of each member whose log was not corrupted.
     pub(crate) payloads: &'a BTreeMap<u64, BTreeMap<u64, Vec<u8>>>,
-    /// A member's.
+    /// One member's audit log.
     pub(crate) book: &'a Book,
 }
 
-/// An invariant's name and its check of the end.
+/// An invariant's name and its end-of-run check.
 type Check = (
     &'static str,
     fn(&Evidence<'_>, &Witness) -> Result<(), String>,
 );
 
-/// Those that look at the end alone; the others are watched all along, or are [`Healing`].
+/// The end-of-run checks. Other invariants are checked continuously, or by [`Healing`].
 const CHECKS: [Check; 11] = [
     ("revoke", revoke::check),
     ("acknowledged", acknowledged::check),
@@ -136,7 +136,7 @@ const CHECKS: [Check; 11] = [
     ("time", time::check),
 ];
 
-/// The first that does not hold.
+/// Runs the end-of-run checks, and returns the first violation.
 pub(crate) fn check(evidence: &Evidence<'_>, witness: &Witness) -> Result<(), Violation> {
     for (invariant, check) in CHECKS {
         check(evidence, witness).map_err(|what| Violation { invariant, what })?;

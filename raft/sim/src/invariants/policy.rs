@@ -1,6 +1,6 @@
-//! Each intent was decided under what is in force where it stands in the book: the revisions of
-//! its grant, its server and its policy. What was decided under an older one makes no record and
-//! charges nothing; it is decided again.
+//! Each intent was evaluated under the revisions of its grant, server and policy that are active at
+//! its position in the audit log. An intent evaluated under an older revision writes no record and
+//! uses no quota; it is evaluated again.
 
 use std::collections::BTreeMap;
 
@@ -74,8 +74,8 @@ fn decided(evidence: &Evidence<'_>) -> BTreeMap<String, Option<String>> {
     decided
 }
 
-/// The policies that each revision of a grant may name: several clients may have made it, and
-/// neither a new token nor a revoke changes it.
+/// The policies that each revision of a grant may name. Several clients may have proposed the
+/// revision, and a rotation or revocation keeps the previous policy.
 fn named(evidence: &Evidence<'_>) -> BTreeMap<(String, u64), Vec<Option<String>>> {
     let mut named: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for attempt in &evidence.history.attempts {
@@ -92,7 +92,7 @@ fn named(evidence: &Evidence<'_>) -> BTreeMap<(String, u64), Vec<Option<String>>
         }
     }
     for entry in &evidence.book.entries {
-        // A part only follows its grant.
+        // A part's revision changes only along with its grant, so it keeps its policy too.
         let is_part = object(entry) == Some("grant")
             && whole_grant(entry.text("target")) != entry.text("target");
         if is_part || matches!(entry.text("action"), "grant_rotate" | "grant_revoke") {

@@ -1,6 +1,6 @@
-//! Never one call over: what is reserved of a counter never exceeds the limit it is charged to,
-//! recomputed from the records alone. A call reserves of all its limits or of none. What is given
-//! back goes to the window that was charged, and never below zero.
+//! Quotas are never exceeded: a counter's reservations, recomputed from the records alone, stay
+//! within their limit. A call reserves from all of its limits or from none. A refund goes to the
+//! window that was charged, and never takes a counter below zero.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use super::{Evidence, Witness};
 use crate::book::{Entry, call_text};
 use crate::workload::{limits_of, whole_grant};
 
-/// Counter, window, whose, begin.
+/// Counter name, window, scope with its subject, and window start.
 type Key = (String, String, String, u64);
 
-/// What a call holds.
+/// A call's reservations.
 type Held = Vec<(Key, u64)>;
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), S
     Ok(())
 }
 
-/// What a client asked to have charged.
+/// The charges that a client requested, and its policy's limits.
 struct Demand {
     charges: Vec<Charge>,
     limits: Vec<LimitRow>,
@@ -106,7 +106,7 @@ impl Tally {
         if refunds.is_empty() {
             return Ok(());
         }
-        // Taken out: what is given back once is not held any more.
+        // Remove the reservations, so that they cannot be refunded twice.
         let mut held = self.held.remove(entry.text("call")).unwrap_or_default();
         for refund in refunds {
             let counter = text(refund, "counter");

@@ -14,7 +14,7 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), S
     as_clients_saw_it(evidence)
 }
 
-/// After the record of the revoke none is admitted.
+/// No call is admitted after the record that revokes its grant.
 fn in_the_book(evidence: &Evidence<'_>) -> Result<(), String> {
     let mut revoked = BTreeSet::new();
     for (index, entry) in evidence.book.entries.iter().enumerate() {
@@ -44,7 +44,7 @@ fn in_the_book(evidence: &Evidence<'_>) -> Result<(), String> {
     }
 }
 
-/// What was asked for after the acknowledgement, anywhere, was not admitted.
+/// No call submitted at any node after the acknowledgement was admitted.
 fn as_clients_saw_it(evidence: &Evidence<'_>) -> Result<(), String> {
     let acknowledged = acknowledgements(evidence);
     for attempt in &evidence.history.attempts {

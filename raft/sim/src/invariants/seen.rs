@@ -1,9 +1,9 @@
-//! No call is judged by a sum below what was delivered to its owner before it.
+//! No call is evaluated against a label counter below the bytes already delivered to its owner.
 
 use super::{Evidence, Witness};
 use crate::workload::SEEN_LIMIT;
 
-/// What is younger than this always counts.
+/// Deliveries within this period always count.
 const DAY_US: u64 = 86_400_000_000;
 
 pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {

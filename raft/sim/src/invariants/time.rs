@@ -1,5 +1,6 @@
-//! The log's time never goes back, whatever clocks do and whoever leads: an entry gets its leader's
-//! time, but at least a microsecond more than the entry before. Its frames and records carry it.
+//! Raft log time never goes back, whatever the clocks do and whichever node leads. An entry gets
+//! its leader's time, but at least a microsecond more than the previous entry. Its frames and
+//! records carry that time.
 
 use super::{Evidence, Witness};
 
@@ -13,7 +14,7 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), S
                 before.1, before.0
             ));
         }
-        // Entries have times of their own, each later than the last.
+        // Each entry's time is strictly later than the previous entry's.
         if log_index > before.2 && t == before.1 {
             return Err(format!("record {index} is of the time of an earlier entry"));
         }
