@@ -18,10 +18,10 @@ use crate::segments::Files;
 const SUFFIX: &str = ".tbs";
 const DIGITS: usize = 20;
 
-/// A head's beginning that waits to become the end of the book.
+/// A snapshot's open segment, staged until it becomes the end of the audit log.
 const STAGED: &str = "head.whole";
 
-/// The order of the segments while it is written.
+/// The temporary name of the segment order file while it is written.
 const ORDER_PART: &str = "order.part";
 
 const fn part_name(part: IncomingPart) -> &'static str {
@@ -31,17 +31,17 @@ const fn part_name(part: IncomingPart) -> &'static str {
     }
 }
 
-/// The directory, with the file open that grows.
+/// The segment directory, with the newest segment's file held open.
 #[derive(Debug)]
 pub(crate) struct Directory {
     path: PathBuf,
     growing: Option<(u64, Arc<File>)>,
-    /// The file that says how segments follow each other, once one was added.
+    /// The segment order file, once it has been opened to append a row.
     followed: Option<File>,
 }
 
 impl Directory {
-    /// Opens or makes it.
+    /// Opens or creates the directory.
     pub(crate) fn open(path: PathBuf) -> Result<Self, EngineError> {
         let directory = Self {
             path,
@@ -54,11 +54,11 @@ impl Directory {
             let unfinished = directory.path.join(part_name(part));
             remove(&unfinished).map_err(|source| directory.error("tidy", source))?;
         }
-        // Names that a process made just before it died may not have reached the disk: of the
-        // segments, and of the directories down to them.
+        // Directory entries that a process created just before it died may not be durable. Sync
+        // those of the segments, and of the parent directories.
         directory.sync_names()?;
         for above in directory.path.ancestors().skip(1).take(2) {
-            // The empty path is what stands above a relative one.
+            // The last ancestor of a relative path is empty.
             if !above.as_os_str().is_empty() {
                 sync(above)
                     .map_err(|source| directory.error("sync the parent directories of", source))?;
@@ -79,7 +79,7 @@ impl Directory {
         self.path.join(STAGED)
     }
 
-    /// Renames and makes the names durable.
+    /// Renames a file and syncs the directory.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), EngineError> {
         let renamed = fs::rename(from, to);
         renamed.map_err(|source| EngineError::Io {
@@ -87,7 +87,7 @@ impl Directory {
             path: from.to_owned(),
             source,
         })?;
-        // A power loss here leaves the one name or the other, each a whole file.
+        // A power loss here leaves the complete file under either name.
         self.sync_names()
     }
 
@@ -104,12 +104,12 @@ impl Directory {
         Ok(&self.growing.insert((segment, opened)).1)
     }
 
-    /// The file itself, to be synced while others go on.
+    /// The segment's file handle, so that it can be synced without holding the lock.
     pub(crate) fn open_file(&mut self, segment: u64) -> Result<Arc<File>, EngineError> {
         self.growing(segment).map(Arc::clone)
     }
 
-    /// The file, held open by who removes it.
+    /// Opens a segment's file, so that the caller can delay freeing its blocks after a removal.
     pub(crate) fn hold(&self, segment: u64) -> Option<File> {
         File::open(self.file(segment)).ok()
     }
@@ -220,7 +220,7 @@ impl Files for Directory {
     }
 
     fn adopt(&mut self, segment: u64) -> Result<(), EngineError> {
-        // An open file of that name is the one that is replaced.
+        // The cached handle may refer to the file that is being replaced.
         self.growing = None;
         self.rename(&self.staged_file(), &self.file(segment))
     }
@@ -263,7 +263,7 @@ impl Files for Directory {
         let mut options = OpenOptions::new();
         let file = match self.followed.take() {
             Some(file) => Ok(file),
-            // Not made anew: that is for who knows all of them.
+            // Do not create the file: only `keep_order` knows all segments.
             None => options.append(true).open(self.path.join(ORDER)),
         };
         let written = file.and_then(|mut file| {
@@ -311,7 +311,7 @@ impl DirectoryParts {
 impl PartFiles for DirectoryParts {
     fn begin(&mut self, part: IncomingPart) -> Result<(), EngineError> {
         let path = self.path.join(part_name(part));
-        // Another file, never the old one emptied: that may have its name among the segments.
+        // Create a new file rather than truncating: the old one may also be linked as a segment.
         let file = remove(&path).and_then(|()| File::create_new(&path));
         let file = file.map_err(|source| EngineError::Io {
             op: "make",
@@ -358,7 +358,7 @@ pub(crate) fn sync(directory: &Path) -> io::Result<()> {
     wait_for_disk(|| File::open(directory)?.sync_all())
 }
 
-/// The number in `00000000000000000042.tbs`; other files of the directory are not ours.
+/// Parses a name such as `00000000000000000042.tbs`. `None` for other files.
 fn segment_named(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(SUFFIX)?;
     let plain = digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());

@@ -17,28 +17,28 @@ use crate::error::{EngineError, TakeError};
 use crate::incoming::{Incoming, Missing};
 use crate::payloads::PayloadStore;
 
-/// Newest format of a directory that this program opens.
+/// The newest data directory format that this binary can open.
 pub const FORMAT: u32 = 18;
 
-/// From this format on the log stands in files of its own.
+/// From this format on, the Raft log is stored in its own files.
 #[cfg(feature = "rocksdb")]
 pub(crate) const LOG_IN_FILES: u32 = 7;
 
-/// Rows beside the log, in its own durability order.
+/// Metadata rows, which become durable in order with the Raft log's entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MetaKey {
     /// A commit index that the log is known to have reached.
     Committed,
-    /// The directory's format: `u32`, big endian; 1 until the caller writes another. A program that
-    /// knows less does not open the directory.
+    /// The data directory's format, as a big-endian `u32`. It is 1 until the caller writes another.
+    /// A binary that does not support the format refuses to open the directory.
     Format,
-    /// Up to where the log was purged. Written by [`Engine::purge_log`] only.
+    /// The last purged entry. Written only by [`Engine::purge_log`].
     Purged,
     /// The last vote.
     Vote,
 }
 
-/// Refuses the directory of a newer version of the program.
+/// Rejects a data directory that a newer version has written.
 pub(crate) fn check_format(stamp: &[u8]) -> Result<(), EngineError> {
     let Ok(stamp) = stamp.try_into() else {
         return Err(EngineError::Malformed {
@@ -54,52 +54,51 @@ pub(crate) fn check_format(stamp: &[u8]) -> Result<(), EngineError> {
     }
 }
 
-/// One row of the state: a new value, or none to remove it.
+/// A write to the state: a key and its new value, or `None` to delete the row.
 pub type StateWrite = (Vec<u8>, Option<Vec<u8>>);
 
 /// A row of the state: key and value.
 pub type StoredRow = (Vec<u8>, Vec<u8>);
 
-/// Takes the rows of a state, in the order of their keys.
+/// Receives the rows of a state, in key order.
 pub type Pen<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError>;
 
-/// Is lent a pen, once.
+/// A callback that is called once, and writes all rows of a state to its argument.
 pub type WriteRows<'a> = &'a mut dyn FnMut(Pen<'_>) -> Result<(), EngineError>;
 
-/// The state of one moment, however it goes on. It takes room on the disk as long as it is held.
+/// A point-in-time view of the state. It retains disk space for as long as it is held.
 pub trait StateView: Send {
-    /// How far it had come.
+    /// The last entry applied in this view.
     fn applied(&self) -> Option<&Applied>;
 
-    /// Rows whose keys are above `after`, in order, until `bytes_limit` is passed: at least one if
-    /// there is one.
+    /// The rows with keys above `after`, in order, until `bytes_limit` is exceeded. Returns at
+    /// least one row if any remain.
     fn rows(&self, after: Option<&[u8]>, bytes_limit: usize)
     -> Result<Vec<StoredRow>, EngineError>;
 }
 
-/// How far the state has come.
+/// The last entry applied to the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
     /// Index of the last applied entry.
     pub index: u64,
-    /// What the caller stored with it.
+    /// The caller's opaque data, stored with the index.
     pub mark: Vec<u8>,
 }
 
-/// A frame on its way into the book.
+/// A frame to append to the audit log.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentFrame<'a> {
     /// First record index of the segment that it belongs to.
     pub segment: u64,
-    /// Where in that segment it begins.
+    /// Its byte offset in that segment.
     pub offset: u64,
-    /// Its number.
     pub frame_no: u64,
     /// Its bytes, header to hash.
     pub bytes: &'a [u8],
 }
 
-/// What became of a frame.
+/// The result of appending a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wrote {
     /// The segment held it already, byte for byte.
@@ -108,65 +107,62 @@ pub enum Wrote {
     Written,
 }
 
-/// The last whole frame of the book.
+/// The last complete frame of the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentTail {
     /// First record index of its segment.
     pub segment: u64,
-    /// Its number.
     pub frame_no: u64,
     /// One past the index of its last record.
     pub next_record: u64,
-    /// Its hash.
     pub hash: [u8; 32],
 }
 
-/// A segment as this node holds it.
+/// A segment stored on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldSegment {
     /// Index of its first record.
     pub segment: u64,
-    /// Its length in whole frames.
+    /// Its length, counting only complete frames.
     pub bytes: u64,
-    /// Whether that is all of it.
     pub extent: Extent,
 }
 
-/// How much of a segment is held.
+/// How much of a segment is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
-    /// It is the newest: frames are written to it.
+    /// The newest segment, to which frames are appended.
     Growing,
-    /// The next segment held does not go on where it ends.
+    /// The next stored segment does not continue where this one ends.
     Partial,
-    /// All of it.
+    /// The segment is complete.
     Whole,
 }
 
-/// The end of a state's head in its segment.
+/// The position in the open segment at which a state's head ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeadPlace {
     /// First record index of the open segment.
     pub segment: u64,
-    /// How many bytes of it there are.
+    /// The segment's length up to the head.
     pub bytes: u64,
     /// Hash of the frame that ends there.
     pub hash: [u8; 32],
 }
 
-/// A place to keep a node's log, state and book.
+/// Storage for a node's Raft log, state and audit log.
 ///
-/// Methods block. They may be called from several threads: log and meta by the consensus core,
-/// `sync` by the flusher, state and frames by the one that applies, the flushes by a fourth.
-/// After an error of a method that writes or syncs, nothing more may be written.
+/// Methods block, and may be called from several threads: log and meta by the consensus core,
+/// `sync` by the flusher, state and frames by the state machine, and flushes by the persister.
+/// After a write or sync fails, nothing more may be written.
 pub trait Engine: Send + Sync + 'static {
     /// Appends entries from index `first` on. Readable on return; durable after the next
-    /// [`Engine::sync`]. Refused if `first` does not follow the last index; an empty log begins
-    /// anywhere.
+    /// [`Engine::sync`]. Fails if `first` does not follow the last index. An empty log may start at
+    /// any index.
     fn append_log(&self, first: u64, entries: &[Bytes]) -> Result<(), EngineError>;
 
-    /// Entries of `range` that the log holds, from its start on, until `bytes_limit` is passed:
-    /// at least one if the log has the range's first.
+    /// The stored entries of `range`, in order, until `bytes_limit` is exceeded. Returns at least
+    /// one entry if the log has the first of the range.
     fn read_log(
         &self,
         range: Range<u64>,
@@ -179,8 +175,9 @@ pub trait Engine: Send + Sync + 'static {
     /// Removes entries from index `from` on. Ordered with appends; durable after `sync`.
     fn truncate_log(&self, from: u64) -> Result<(), EngineError>;
 
-    /// Removes entries up to and with `upto`, and writes [`MetaKey::Purged`], as one step. The
-    /// caller has made sure that neither state nor book needs them: see [`Engine::flush`].
+    /// Atomically removes entries up to and including `upto`, and writes [`MetaKey::Purged`]. The
+    /// caller must ensure that the state and the audit log no longer need them; see
+    /// [`Engine::flush`].
     fn purge_log(&self, upto: u64, purged: &[u8]) -> Result<(), EngineError>;
 
     /// Separates the entries so far from later ones, so that a purge of all of them also removes
@@ -193,22 +190,22 @@ pub trait Engine: Send + Sync + 'static {
     /// Reads a row.
     fn meta(&self, key: MetaKey) -> Result<Option<Vec<u8>>, EngineError>;
 
-    /// Makes durable all that was written to log and meta before the call.
+    /// Makes all earlier writes to the log and meta durable.
     fn sync(&self) -> Result<(), EngineError>;
 
-    /// How long the next [`Engine::sync`] takes beside its call. The twin cannot block, so who
-    /// wants to sync waits that long first; a real disk takes its time in the call.
+    /// How long the caller must sleep before the next [`Engine::sync`]. The simulated engine cannot
+    /// block, so it models latency this way. A real disk takes its time in the call.
     fn sync_takes(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Writes an entry's rows and the mark, as one step: after a crash all of it is there, and
-    /// all of the entries before, or nothing. Not durable before [`Engine::flush`]. The frames of
-    /// the entry go first, through [`Engine::append_frame`].
+    /// Atomically writes an entry's rows and the mark. After a crash, either they and all earlier
+    /// entries' rows are present, or none of this entry's are. Not durable before
+    /// [`Engine::flush`]. The entry's frames must be written first, with [`Engine::append_frame`].
     fn apply(&self, index: u64, mark: &[u8], writes: &[StateWrite]) -> Result<(), EngineError>;
 
-    /// Writes a whole state beside the one that there is, which goes on. What it returns is for
-    /// [`Engine::adopt_state`]; without that the state is gone at the next one or the next start.
+    /// Stages a whole state next to the current one, which stays in use. Returns a ticket for
+    /// [`Engine::adopt_state`]. If not adopted, it is discarded at the next staging or restart.
     fn stage_state(
         &self,
         index: u64,
@@ -216,11 +213,11 @@ pub trait Engine: Send + Sync + 'static {
         write: WriteRows<'_>,
     ) -> Result<u64, EngineError>;
 
-    /// Puts the state that was written beside in the place of the whole state, as one step, and
-    /// makes it durable. Nothing may be applied meanwhile.
+    /// Atomically and durably replaces the state with the staged one. Nothing may be applied
+    /// meanwhile.
     fn adopt_state(&self, ticket: u64) -> Result<(), EngineError>;
 
-    /// Replaces the whole state, as one step, and makes it durable. Rows are in order.
+    /// Atomically and durably replaces the whole state. The rows must be in key order.
     fn replace_state(
         &self,
         index: u64,
@@ -233,23 +230,23 @@ pub trait Engine: Send + Sync + 'static {
         self.adopt_state(ticket)
     }
 
-    /// The state as it is now. Cheap, and read by whoever has time.
+    /// A view of the current state. Cheap to create, and can be read later from any thread.
     fn view(&self) -> Result<Box<dyn StateView + '_>, EngineError>;
 
-    /// How far the state has come, if anything was applied.
+    /// The last applied entry, if any.
     fn applied(&self) -> Result<Option<Applied>, EngineError>;
 
-    /// Shows each row of the state, in the order of keys, without the mark.
+    /// Calls `show` with each row of the state, in key order, without the mark.
     fn each_row(&self, show: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), EngineError>;
 
-    /// Makes the state durable, the segments first: a durable state never lacks a frame that it
-    /// counts. Returns the index that is now durable, at least what was applied at the call. Slow
-    /// (it writes the tables); other methods go on meanwhile.
+    /// Makes the state durable. Syncs the segments first, so that a durable state never lacks a
+    /// frame that it counts. Returns the durable index, which is at least the one applied at the
+    /// call. Slow, because it writes tables, but other methods may run meanwhile.
     fn flush(&self) -> Result<Option<u64>, EngineError>;
 
-    /// Puts a frame at its place: writes it at the end of the book, cutting off a torn tail
-    /// first, or compares it with what the segment holds there. A frame for a newer segment
-    /// closes and syncs the one before.
+    /// Appends a frame to the audit log, after truncating any torn tail. If the segment already has
+    /// a frame there, compares the two instead. A frame for a newer segment closes and syncs the
+    /// previous segment.
     fn append_frame(&self, frame: SegmentFrame<'_>) -> Result<Wrote, EngineError>;
 
     /// Makes durable all frames and payloads that were written before the call.
@@ -258,11 +255,11 @@ pub trait Engine: Send + Sync + 'static {
     /// The payload files. [`Engine::flush`] and [`Engine::sync_segments`] sync them.
     fn payloads(&self) -> &dyn PayloadStore;
 
-    /// The last whole frame of the book, torn tails left out.
+    /// The last complete frame of the audit log, ignoring a torn tail.
     fn segment_tail(&self) -> Option<SegmentTail>;
 
-    /// Up to `length` bytes of a segment from `offset` on; fewer at the end of its whole frames,
-    /// none of a segment that is not there.
+    /// Up to `length` bytes of a segment from `offset` on. Stops at the end of its complete frames,
+    /// and returns no bytes if the segment does not exist.
     fn read_segment(
         &self,
         segment: u64,
@@ -270,33 +267,33 @@ pub trait Engine: Send + Sync + 'static {
         length: usize,
     ) -> Result<Vec<u8>, EngineError>;
 
-    /// What the book holds, in order.
+    /// The stored segments, in order.
     fn segments(&self) -> Vec<HeldSegment>;
 
-    /// What the book lacks below the frames that it holds, in order.
+    /// The gaps in the audit log below its stored frames, in order.
     fn missing(&self) -> Vec<Missing>;
 
-    /// Deletes the segments below `before`, where one begins: what follows them is missing, and
-    /// nobody has it any more. Durable on return; a crash before leaves the newer ones.
+    /// Deletes the segments below `before`, which must be a segment boundary, once no peer can
+    /// supply what follows them. Durable on return; a crash midway leaves the newer segments.
     fn forget(&self, before: u64) -> Result<(), EngineError>;
 
-    /// Checks the next bytes of a segment from a peer and writes them to a temporary file beside
-    /// the book. Not durable; what a crash leaves of it is removed at the next start. One incoming
-    /// of each kind at a time: the first bytes of another end the one before.
+    /// Verifies the next bytes of a peer's segment and writes them to a temporary file. Not
+    /// durable: the next start removes what a crash leaves. Only one [`Incoming`] of each kind is
+    /// active, and the first bytes of a new one supersede the previous one.
     fn take_in(&self, incoming: &mut Incoming, bytes: &[u8]) -> Result<(), TakeError>;
 
-    /// Puts the incoming in place as one step, durable on return: a segment into its hole, a
-    /// head's beginning beside the book, for [`Engine::adopt_head`]. Refused when it is not whole.
-    /// A frame that the book held already must be in it as it was, byte for byte.
+    /// Atomically and durably installs a received segment. A closed segment fills its gap, and an
+    /// open segment is staged for [`Engine::adopt_head`]. Fails if it is incomplete, or if it
+    /// differs from a frame that the audit log already has.
     fn put_in(&self, incoming: Incoming) -> Result<(), TakeError>;
 
-    /// The head's beginning that waits beside the book.
+    /// Where the staged open segment ends, if there is one.
     fn staged_head(&self) -> Result<Option<HeadPlace>, EngineError>;
 
-    /// Makes the head's beginning the end of the book, as one step, durable on return. The state
-    /// that counts it must be durable before; frames go on behind it.
+    /// Atomically and durably makes the staged open segment the end of the audit log, to which
+    /// later frames are appended. The state that counts it must already be durable.
     fn adopt_head(&self) -> Result<(), EngineError>;
 
-    /// Removes the head's beginning that waits beside the book.
+    /// Deletes the staged open segment.
     fn discard_head(&self) -> Result<(), EngineError>;
 }

@@ -6,22 +6,21 @@ use std::path::PathBuf;
 
 use crate::incoming::Unfit;
 
-/// Why bytes from a peer are not taken.
+/// Why bytes from a peer were not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum TakeError {
-    /// The storage failed, or what this node holds contradicts what it was given.
+    /// Storage failed, or the local data conflicts with the received data.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// They are not what was asked for. Nothing is changed; another peer may have it.
+    /// The bytes are not the requested segment. Nothing was changed; another peer may have it.
     #[error(transparent)]
     Unfit(#[from] Unfit),
 }
 
-/// Failure of the storage.
+/// A storage failure.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
-    /// A frame that was made again, or that came with its whole segment, differs from the one that
-    /// the segment holds.
+    /// A replayed frame, or a frame of a received segment, differs from the stored one.
     #[error(
         "replayed frame {frame_no} differs from the one in segment {segment}: the Raft log and \
          the audit log disagree; keep both, and see `tollbook backup restore`"
@@ -29,11 +28,10 @@ pub enum EngineError {
     FrameDiffers {
         /// First record index of the segment.
         segment: u64,
-        /// The frame's number.
         frame_no: u64,
     },
 
-    /// A frame does not follow the last one of the book.
+    /// A frame does not follow the last frame of the audit log.
     #[error(
         "frame {found} of segment {segment} does not follow frame {last:?}, the last one in the \
          audit log"
@@ -41,7 +39,7 @@ pub enum EngineError {
     FrameGap {
         /// First record index of the segment that the frame is for.
         segment: u64,
-        /// The last frame that the book holds, if it has one.
+        /// The last frame of the audit log, if there is one.
         last: Option<u64>,
         /// The frame that was to be written.
         found: u64,
@@ -50,47 +48,40 @@ pub enum EngineError {
     /// Another process has the directory open.
     #[error("data directory `{}` is in use by another process", path.display())]
     InUse {
-        /// The directory.
         path: PathBuf,
     },
 
     /// A file operation failed.
     #[error("cannot {op} `{}`", path.display())]
     Io {
-        /// What was tried.
         op: &'static str,
-        /// On which file.
         path: PathBuf,
-        /// Why it failed.
         source: io::Error,
     },
 
-    /// The write-ahead log is damaged where a sync had covered it, or otherwise than by a power
-    /// cut.
+    /// The write-ahead log has damage that a power loss cannot explain, such as in synced data.
     #[error(
         "the Raft log `{}` is damaged at byte {offset}, and acknowledged entries may follow; keep \
          the directory, and see `tollbook backup restore`",
         path.display()
     )]
     LogDamaged {
-        /// The file.
         path: PathBuf,
-        /// Where the record begins that cannot be read.
+        /// The offset of the unreadable record.
         offset: u64,
     },
 
-    /// A file of the log is another directory's, or has another's name.
+    /// A Raft log file belongs to another data directory, or has been renamed.
     #[error(
         "the Raft log file `{}` does not belong here; put the original file back, or see \
          `tollbook backup restore`",
         path.display()
     )]
     LogForeign {
-        /// The file.
         path: PathBuf,
     },
 
-    /// Entries to append do not follow the log's last.
+    /// The entries to append do not follow the Raft log's last entry.
     #[error("entry {found} cannot follow entry {last}")]
     LogGap {
         /// The log's last index.
@@ -99,16 +90,15 @@ pub enum EngineError {
         found: u64,
     },
 
-    /// A row of the database is not what was written there.
+    /// A database row is malformed.
     #[error("cannot read a row of column family `{family}`: unexpected length of {length} bytes")]
     Malformed {
         /// `log`, `meta` or `state`.
         family: &'static str,
-        /// How many bytes the row has.
         length: usize,
     },
 
-    /// The directory was written by a newer version of the program.
+    /// The data directory was written by a newer version of Tollbook.
     #[error(
         "the data directory has format {found}, and this version of Tollbook reads up to {known}; \
          use a newer version, or restore a backup from before the upgrade"
@@ -116,7 +106,7 @@ pub enum EngineError {
     NewerFormat {
         /// Format of the directory.
         found: u32,
-        /// Newest format that this program reads.
+        /// Newest format that this binary reads.
         known: u32,
     },
 
@@ -129,20 +119,18 @@ pub enum EngineError {
     SegmentDamaged {
         /// First record index of the segment.
         segment: u64,
-        /// Where its last whole frame ends.
+        /// Where its last complete frame ends.
         offset: u64,
     },
 
     /// The database failed.
     #[error("the database failed to {op}")]
     Store {
-        /// What was tried.
         op: &'static str,
-        /// Why it failed.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
 
-    /// Another state was written beside the old one since.
+    /// Another state has been staged since this one.
     #[error("another snapshot is already waiting to replace the state")]
     Superseded,
 }

@@ -6,10 +6,9 @@ use std::fmt;
 use tollbook_audit::frame::{FRAME_BYTES_MAX, FrameError, FrameHeader, next_frame};
 use tollbook_audit::limits::{SEGMENT_BYTES_MAX, SEGMENT_SPAN_US_MAX};
 
-/// A place between two frames.
+/// A position in the hash chain, between two frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChainPlace {
-    /// Which log.
     pub log_id: [u8; 16],
     /// Frames before it.
     pub frames: u64,
@@ -19,16 +18,16 @@ pub struct ChainPlace {
     pub hash: [u8; 32],
 }
 
-/// A hole in the book.
+/// A gap in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing {
-    /// The nearest segment below it, which may lack its own end.
+    /// The nearest segment below the gap, which may be incomplete.
     pub below: Option<u64>,
-    /// Where it ends: before the first frame of a segment that is held.
+    /// The end of the gap, which is the start of a stored segment.
     pub until: ChainPlace,
 }
 
-/// What is taken in.
+/// The kind of segment that is being received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum IncomingPart {
     /// The beginning of the open segment, up to the head of a snapshot's state.
@@ -37,26 +36,26 @@ pub(crate) enum IncomingPart {
     Segment,
 }
 
-/// A segment, or the open segment's beginning, of which bytes come in order. Holds less than one
-/// frame of them.
+/// A closed segment, or a prefix of the open segment, that is being received in order. Buffers less
+/// than one frame.
 #[derive(Debug)]
 pub struct Incoming {
     pub(crate) part: IncomingPart,
     pub(crate) segment: u64,
     pub(crate) until: ChainPlace,
-    /// Which writer of the temporary file this is; none before the first bytes.
+    /// Identifies this writer of the temporary file. `None` before the first bytes.
     pub(crate) ticket: Option<u64>,
-    /// Where it first differs from what the book holds in that place.
+    /// The first offset at which it differs from the locally stored segment.
     pub(crate) differs_at: Option<u64>,
-    /// How long it must be, where that is known.
+    /// The expected length, if known.
     length: Option<u64>,
     bytes: u64,
-    /// The beginning of a frame whose end has not come.
+    /// The received part of an incomplete frame.
     pending: Vec<u8>,
     walked: Option<Walked>,
 }
 
-/// The frames so far.
+/// A summary of the frames verified so far.
 #[derive(Clone, Copy, Debug)]
 struct Walked {
     bytes: u64,
@@ -67,32 +66,31 @@ struct Walked {
     config_epoch: u32,
 }
 
-/// Bytes that are not the segment that was asked for.
+/// The received bytes are not the requested segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("segment {segment} does not match this node's audit log at byte {offset}: {misfit}")]
 pub struct Unfit {
     /// Index of its first record.
     pub segment: u64,
-    /// Where the frame begins that does not fit.
+    /// The offset of the rejected frame.
     pub offset: u64,
-    /// What is wrong with it.
     pub misfit: FrameMisfit,
 }
 
-/// What is wrong with a frame of an incoming segment. Alphabetical.
+/// Why a frame of an incoming segment was rejected. In alphabetical order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameMisfit {
-    /// Its hash of the frame before, or the segment's last hash, is another.
+    /// Its previous-frame hash, or the segment's final hash, is wrong.
     Chain,
-    /// No frame, or a damaged one.
+    /// The bytes are not a valid frame.
     Frame(FrameError),
-    /// Frames or records are left out, doubled or in another order.
+    /// Frames or records are missing, duplicated or out of order.
     Order,
-    /// It is of another log.
+    /// It belongs to another audit log.
     OtherLog,
-    /// The segment ends before it.
+    /// The segment ends before this frame.
     Short,
-    /// Another incoming has taken the place of this one.
+    /// A newer transfer has replaced this one.
     Superseded,
     /// It belongs to a later segment.
     TooLong,
@@ -113,13 +111,13 @@ impl fmt::Display for FrameMisfit {
 }
 
 impl Incoming {
-    /// A closed segment that ends where a hole does.
+    /// Expects the closed segment that ends where a gap ends.
     #[must_use]
     pub const fn segment(segment: u64, missing: &Missing) -> Self {
         Self::new(IncomingPart::Segment, segment, missing.until, None)
     }
 
-    /// The beginning of the open segment, `bytes` long, up to the head of a state.
+    /// Expects the first `bytes` bytes of the open segment, up to a state's head.
     #[must_use]
     pub const fn head(segment: u64, bytes: u64, head: ChainPlace) -> Self {
         Self::new(IncomingPart::Head, segment, head, Some(bytes))
@@ -139,13 +137,13 @@ impl Incoming {
         }
     }
 
-    /// How many bytes came so far: where the next ones begin.
+    /// The number of bytes received so far, which is the offset of the next read.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether the last frame has come.
+    /// Whether the last frame has been received.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.walked
@@ -174,7 +172,7 @@ impl Incoming {
         Ok(())
     }
 
-    /// All of it has come, and the chain goes on where it ends.
+    /// Checks that the segment is complete, and so ends at the expected hash.
     pub(crate) fn check_whole(&self) -> Result<(), Unfit> {
         if self.is_whole() {
             Ok(())
@@ -228,7 +226,7 @@ impl Incoming {
         Ok(())
     }
 
-    /// Whether a frame may stand here, and what comes before it.
+    /// Checks that a frame may come next, and returns the summary of the frames before it.
     fn place_of(&self, header: &FrameHeader, length: u64) -> Result<Walked, FrameMisfit> {
         let Some(walked) = self.walked else {
             if header.first_index != self.segment {
@@ -249,7 +247,7 @@ impl Incoming {
         if header.prev_frame_hash != walked.hash {
             return Err(FrameMisfit::Chain);
         }
-        // Two segments given as one are one chain too: these are what a segment closes at.
+        // Two concatenated segments also form one chain, so check the rules that close a segment.
         let closed = walked.bytes.saturating_add(length) > SEGMENT_BYTES_MAX
             || header.wall_us.0.saturating_sub(walked.since_us) >= SEGMENT_SPAN_US_MAX
             || header.config_epoch != walked.config_epoch;

@@ -35,43 +35,42 @@ pub use self::payloads::{PayloadNote, PayloadStamps, PayloadStore};
 #[cfg(feature = "rocksdb")]
 pub use self::rocks::{Paths, Rocks};
 
-/// Named limits of this crate.
+/// Limits of the storage engine.
 pub mod limits {
-    /// Bytes of log and state that may gather in memory before the engine itself begins a flush, in
-    /// the caller's write. A caller who flushes in time never meets it.
+    /// Unflushed bytes of log and state at which the engine starts a flush itself, during the
+    /// caller's write. A caller that flushes in time never reaches this.
     pub const UNFLUSHED_BYTES_LIMIT: u64 = 128 << 20;
 
-    /// Memory tables of one family: the one that is written to, and those on their way to disk.
+    /// Memtables per column family: the active one, and those that are being flushed.
     pub const TABLES_LIMIT: i32 = 8;
 
-    /// Tables of one family on their way to disk above which no flush begins. Near
-    /// [`TABLES_LIMIT`] `RocksDB` holds up all writes.
+    /// No flush starts while a column family has more memtables than this waiting to be written.
+    /// Near [`TABLES_LIMIT`], `RocksDB` stalls all writes.
     pub const TABLES_ASIDE_LIMIT: u64 = 4;
 
-    /// Bytes of log and state from which on a write waits until a flush can begin.
+    /// Unflushed bytes of log and state at which a write waits until a flush can start.
     pub const WAIT_FROM_BYTES: u64 = 256 << 20;
 
-    /// Size of one family's memory table. Above [`WAIT_FROM_BYTES`] with room for `RocksDB`'s
-    /// own overhead, so that `RocksDB` never flushes by itself: only our flush syncs the segments
-    /// first.
+    /// Size of a column family's memtable. Above [`WAIT_FROM_BYTES`] plus `RocksDB`'s overhead, so
+    /// that `RocksDB` never flushes by itself: only this crate's flush syncs the segments first.
     pub const TABLE_BYTES_LIMIT: usize = 512 << 20;
 
-    /// Times that a flush is asked whether it is done, a millisecond apart, before the log says
-    /// that the disk is slow. An end of the node would not make it faster.
+    /// Polls of a flush, a millisecond apart, before a slow disk is logged. Stopping the node would
+    /// not make the flush faster.
     pub const FLUSH_POLLS_WARNED: u32 = 60_000;
 
-    /// Bytes of an incoming segment after which its file is synced, so that its end is no sync of
-    /// hundreds of megabytes that the log's would wait for.
+    /// An incoming segment is synced after every this many bytes. One final sync of hundreds of
+    /// megabytes would delay the Raft log's syncs.
     pub const SYNC_INCOMING_BYTES: u64 = 4 << 20;
 
-    /// Bytes of a file of the log, but for one with a single larger write.
+    /// Maximum size of a Raft log file, unless a single write is larger.
     pub const LOG_FILE_BYTES: u64 = 16 << 20;
 
-    /// Bytes of a new file of the log that are laid out at a time.
+    /// Bytes of a Raft log file that are preallocated at a time.
     pub const LAID_OUT_AHEAD_BYTES: u64 = 256 << 10;
 
-    /// Entries after which the next file of the log is begun. A purged entry stays on disk until
-    /// its whole file is purged, and this bounds how long that takes.
+    /// Entries after which a new Raft log file is started. A purged entry stays on disk until its
+    /// whole file is purged, and this bounds how long that takes.
     pub const LOG_FILE_ENTRIES: usize = 8192;
 
     /// Bytes read at a time when a segment is scanned.

@@ -31,44 +31,43 @@ use crate::limits::{LAID_OUT_AHEAD_BYTES, LOG_FILE_BYTES, LOG_FILE_ENTRIES};
 
 use self::record::{Begin, LogOperation, Numbers};
 
-/// No room is laid out behind a write of this size. The next such write would use it up, so every
-/// byte would be written twice.
+/// No space is preallocated after a write of this size. The next such write would use it up, so
+/// every byte would be written twice.
 const LARGE_WRITE_BYTES: u64 = LAID_OUT_AHEAD_BYTES / 4;
 const IN_USE: &str = "log";
-/// A file that is being begun. Earlier releases also kept purged files under this name.
+/// The extension of a file that is being created. Earlier releases also used it for purged files.
 const SPARE: &str = "spare";
 const DIGITS: usize = 20;
 
-/// The log, open.
+/// An open Raft log.
 #[derive(Debug)]
 pub(crate) struct LogFiles(DiskMutex<LogFilesState>);
 
 #[derive(Debug)]
 struct LogFilesState {
     folder: PathBuf,
-    /// Which log it is: drawn once.
+    /// The log's random ID.
     log: u64,
-    /// A file that would have more is followed by the next.
+    /// The size limit of a file, at which the next file is started.
     file_bytes: u64,
     /// Oldest first. The last one is written to.
     files: VecDeque<LogFile>,
     /// Entries that were written to the last file.
     entries: usize,
-    /// Where the next write goes.
+    /// The offset of the next write in the last file.
     end: u64,
-    /// Up to where the last file has its room.
+    /// The end of the last file's preallocated space.
     laid_out: u64,
     numbers: Numbers,
     content: LogContent,
-    /// The last record written, whose memory the next one uses.
+    /// The last record written. Its allocation is reused for the next.
     buffer: Vec<u8>,
-    /// A write or sync has failed: nobody knows what the disk holds.
+    /// A write or sync has failed, so the disk's content is unknown.
     failed: bool,
     /// Whether anything was written since it was opened.
     written: bool,
 }
 
-/// One file.
 #[derive(Clone, Debug)]
 struct LogFile {
     number: u64,
@@ -76,7 +75,7 @@ struct LogFile {
     file: Arc<File>,
 }
 
-/// What all writes together come to.
+/// The log's content after all writes so far.
 #[derive(Debug, Default)]
 struct LogContent {
     /// Index of the first entry of `places`; entries below are purged.
@@ -85,7 +84,7 @@ struct LogContent {
     meta: BTreeMap<MetaKey, Vec<u8>>,
 }
 
-/// Where an entry stands. Small: there may be millions while a member is away.
+/// The location of an entry. Compact, because there may be millions while a member is offline.
 #[derive(Clone, Copy, Debug)]
 struct EntryLocation {
     file: u32,
@@ -109,7 +108,7 @@ impl LogContent {
         (count > 0).then(|| self.first + count - 1)
     }
 
-    /// Whether an entry with this index may come next: an empty log goes on anywhere.
+    /// Checks that an entry with this index may come next. An empty log accepts any index.
     fn may_follow(&self, first: u64) -> Result<(), EngineError> {
         match self.last() {
             Some(last) if first != last + 1 => Err(EngineError::LogGap { last, found: first }),
@@ -117,7 +116,8 @@ impl LogContent {
         }
     }
 
-    /// Takes in a write that stands at `at` of a file. `None`: it cannot follow those before.
+    /// Applies a write that is stored at offset `at` of a file. `None` if it cannot follow the
+    /// earlier writes.
     fn take(&mut self, file: u64, at: u64, body: &LogOperation<'_>) -> Option<()> {
         match body {
             LogOperation::Entries { first, rows } => {
@@ -147,7 +147,7 @@ impl LogContent {
                 self.places
                     .truncate(usize::try_from(stay).unwrap_or(usize::MAX));
             }
-            // What it says is known from the files before it.
+            // These add nothing to what the earlier files and writes contain.
             LogOperation::Begin(_) | LogOperation::Note => {}
         }
         Some(())
@@ -155,7 +155,7 @@ impl LogContent {
 }
 
 impl LogFiles {
-    /// Begins an empty log in a new folder. What stands there is removed.
+    /// Creates an empty log in a new folder, and removes any previous content.
     pub(crate) fn create(
         folder: PathBuf,
         log: u64,
@@ -170,7 +170,7 @@ impl LogFiles {
         Ok(Self(DiskMutex::new(held)))
     }
 
-    /// Removes a log that is none, or none yet.
+    /// Removes the folder of an unused or unfinished log, if it exists.
     pub(crate) fn remove(folder: &Path) -> Result<(), EngineError> {
         match fs::remove_dir_all(folder) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -180,7 +180,7 @@ impl LogFiles {
         }
     }
 
-    /// Opens the log of this number. All that it holds is durable then.
+    /// Opens the log with this ID. All of its content is durable on return.
     pub(crate) fn open(folder: PathBuf, log: u64) -> Result<Self, EngineError> {
         let mut held = LogFilesState::new(folder, log);
         let (mut files, mut spares) = (BTreeMap::new(), Vec::new());
@@ -209,8 +209,8 @@ impl LogFiles {
         for path in spares {
             fs::remove_file(&path).map_err(|source| failed("remove", &path, source))?;
         }
-        // A process that was killed left in memory what it had not synced: the name of its newest
-        // file, and that file's last writes. It may also have left files that were purged.
+        // A killed process may have left unsynced data in the page cache: the name of its newest
+        // file, and that file's last writes. It may also have left purged files.
         sync_directory(&held.folder)?;
         let log = Self(DiskMutex::new(held));
         log.sync()?;
@@ -288,7 +288,7 @@ impl LogFiles {
         self.0.lock().content.meta.get(&key).cloned()
     }
 
-    /// Others write meanwhile.
+    /// Syncs all earlier writes. Other threads may write meanwhile.
     pub(crate) fn sync(&self) -> Result<(), EngineError> {
         let held = self.0.lock();
         let (part, number) = (held.newest().clone(), held.numbers.number);
@@ -301,14 +301,14 @@ impl LogFiles {
             let earlier = io::Error::other("an earlier write to the Raft log failed");
             return held.noted("sync", part.number, Err(earlier));
         }
-        // Files before the newest were synced when it was begun.
+        // Older files were synced when the newest was started.
         held.numbers.synced = held.numbers.synced.max(number);
         Ok(())
     }
 }
 
 impl Drop for LogFiles {
-    /// Says behind the last write that it was synced, so that damage to it is found.
+    /// Appends a record stating that the last write was synced, so that damage to it is detected.
     fn drop(&mut self) {
         let held = self.0.lock();
         if held.failed || !held.written {
@@ -351,7 +351,7 @@ impl LogFilesState {
         self.files.back().expect("an open log has a file")
     }
 
-    /// After an error nothing more may be written.
+    /// Adds context to an I/O error and marks the log as failed, so that nothing more is written.
     fn noted<T>(
         &mut self,
         op: &'static str,
@@ -362,7 +362,7 @@ impl LogFilesState {
         result.map_err(|source| failed(op, &self.path(number, IN_USE), source))
     }
 
-    /// Makes the write, in the next file if this one is full.
+    /// Writes an operation, and first starts a new file if the newest is full.
     fn write(&mut self, body: &LogOperation<'_>) -> Result<(), EngineError> {
         self.encode(body);
         if self.end + self.buffer.len() as u64 > self.file_bytes || self.entries >= LOG_FILE_ENTRIES
@@ -389,8 +389,7 @@ impl LogFilesState {
         record::write(&mut self.buffer, (stamp, numbers), body);
     }
 
-    /// Writes the encoded record to the newest file's end, and lays out room behind it if there is
-    /// none.
+    /// Appends the encoded record to the newest file, and preallocates more space if needed.
     fn put(&mut self) -> Result<(), EngineError> {
         let end = self.end + self.buffer.len() as u64;
         if self.buffer.len() as u64 >= LARGE_WRITE_BYTES {
@@ -413,8 +412,8 @@ impl LogFilesState {
         Ok(())
     }
 
-    /// The next file has its name only once it says on the disk what it is: one that does not can
-    /// be nothing but damaged.
+    /// Starts a new file. It gets its final name only once its first record is durable, so a log
+    /// file without a valid first record is always damaged.
     fn next_file(&mut self) -> Result<(), EngineError> {
         let number = match self.files.back().cloned() {
             Some(LogFile { number, file, .. }) => {
@@ -436,7 +435,7 @@ impl LogFilesState {
         };
         self.files.push_back(LogFile {
             number,
-            // Chance, for a `RandomState` is keyed by the operating system's. Zeros are no stamp.
+            // `RandomState` is seeded by the operating system. The stamp must not be zero.
             stamp: RandomState::new().hash_one(number) | 1,
             file: Arc::clone(&file),
         });
@@ -450,7 +449,7 @@ impl LogFilesState {
         sync_directory(&self.folder)
     }
 
-    /// Deletes the files of which no entry is left.
+    /// Deletes the files that have no unpurged entries.
     fn remove_purged(&mut self) -> Result<(), EngineError> {
         let oldest = self.content.places.front();
         let oldest = oldest.map_or(u64::MAX, |place| place.file.into());
@@ -459,13 +458,13 @@ impl LogFilesState {
         {
             let removed = fs::remove_file(self.path(part.number, IN_USE));
             self.noted("remove", part.number, removed)?;
-            // One after the other: what is left of the log has no gap.
+            // Sync after each deletion, so that a crash cannot leave a gap in the log.
             sync_directory(&self.folder)?;
         }
         Ok(())
     }
 
-    /// Entries of the range, and where they are.
+    /// The entries of the range, with their locations.
     fn find(&self, range: Range<u64>, bytes_limit: usize) -> Vec<(u64, LogFile, EntryLocation)> {
         let LogContent { first, places, .. } = &self.content;
         let skip = usize::try_from(range.start.saturating_sub(*first)).unwrap_or(usize::MAX);
@@ -487,7 +486,7 @@ impl LogFilesState {
         found
     }
 
-    /// Takes in the next file at a start.
+    /// Loads the next file at startup.
     fn read_file(&mut self, number: u64, path: &Path, newest: bool) -> Result<(), EngineError> {
         let damaged = |path: &Path, offset| EngineError::LogDamaged {
             path: path.to_owned(),
@@ -516,7 +515,7 @@ impl LogFilesState {
                 let missing = io::Error::from(io::ErrorKind::NotFound);
                 return Err(failed("read", &self.path(before + 1, IN_USE), missing));
             }
-            // All of it was synced before this one was begun.
+            // The previous file was fully synced before this one was started.
             if first.numbers.number != self.numbers.number + 1 {
                 return Err(damaged(&self.path(before, IN_USE), self.end));
             }
@@ -546,8 +545,8 @@ impl LogFilesState {
         Ok(())
     }
 
-    /// Removes what a power cut has left of writes that nobody was told of: a later write could end
-    /// where one of them begins.
+    /// Erases the unacknowledged writes that a power loss left after the last valid record.
+    /// Otherwise a later write could end exactly where one of them begins.
     fn wipe(
         &self,
         path: &Path,
@@ -571,7 +570,7 @@ impl LogFilesState {
              been acknowledged"
         );
         let zeros = vec![0; bytes.len() - at];
-        // A crash before leaves it torn, to be wiped by the next start.
+        // A crash before the sync leaves a torn tail, which the next start erases.
         let wiped = file.write_all_at(&zeros, at as u64);
         wiped
             .and_then(|()| file.sync_all())

@@ -35,26 +35,26 @@ use self::payloads::{DiskPayloads, MemoryPayloads};
 pub enum Crash {
     /// The process dies; files stay as they were written.
     Process,
-    /// The power goes. Of what was not synced a part survives that the seed picks: some of the
-    /// log's last writes, some bytes of the newest segment, perhaps not the ones written.
+    /// Power is lost. The seed picks which unsynced data survives: some of the Raft log's last
+    /// writes, and some bytes of the newest segment, possibly corrupted.
     Power {
-        /// Picks what survives.
+        /// Determines what survives.
         seed: u64,
     },
 }
 
-/// What outlives a [`Memory`]: a simulated disk. Clones are the same disk.
+/// A simulated disk, which outlives a [`Memory`]. Clones refer to the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     platter: Arc<Mutex<Platter>>,
 }
 
-/// First and last index of the entries that stand in one file each. A purge takes whole files of
-/// entries that it has marked dead.
+/// The first and last index of each simulated log file. A purge deletes the files whose entries are
+/// all purged.
 #[derive(Debug, Default)]
 struct MemoryLogFiles {
     ranges: Vec<(u64, u64)>,
-    /// It also takes the one that ends with the first entry to stay.
+    /// Planted bug: a purge also deletes a file that ends with the first retained entry.
     greedy: bool,
 }
 
@@ -62,16 +62,16 @@ struct MemoryLogFiles {
 struct Platter {
     /// Writes and syncs since the beginning.
     steps: u64,
-    /// The step that finds no power.
+    /// The step at which power is lost.
     fail_at: Option<u64>,
     dead: bool,
-    /// Which start of the machine this is; engines of earlier ones are dead.
+    /// The boot count. Engines from earlier boots are dead.
     boot: u64,
     faults: DiskFaults,
     syncs: SyncDelays,
     /// Log and meta as a reader sees them.
     live: MemoryLog,
-    /// As they are on disk, before `wal`.
+    /// Log and meta as on disk, without the writes in `wal`.
     flushed: MemoryLog,
     wal: Vec<LogWrite>,
     /// How many of `wal` are synced.
@@ -80,22 +80,22 @@ struct Platter {
     state: MemoryState,
     state_flushed: MemoryState,
     files: BTreeMap<u64, File>,
-    /// What stands beside the segments.
+    /// Temporary and staged files next to the segments.
     asides: BTreeMap<Aside, File>,
     payloads: MemoryPayloads,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Aside {
-    /// On its way in.
+    /// A segment that is being received.
     Part(IncomingPart),
-    /// A head's beginning that waits.
+    /// A snapshot's staged open segment.
     Staged,
 }
 
 #[derive(Debug, Default)]
 struct DiskFaults {
-    /// Writes find no room.
+    /// Writes fail because the disk is full.
     full: bool,
     /// The next sync fails.
     sync_fails: bool,
@@ -104,14 +104,14 @@ struct DiskFaults {
 /// How long syncs take.
 #[derive(Debug, Default)]
 struct SyncDelays {
-    /// At most, usually.
+    /// The usual maximum.
     usual_us: u64,
-    /// The next one alone, beside that.
+    /// An extra delay for the next sync only.
     stall_us: u64,
     picks: Picks,
 }
 
-/// What a step does to the disk.
+/// The kind of a disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DiskStep {
     Sync,
@@ -192,7 +192,7 @@ impl StateView for MemoryState {
 }
 
 impl MemoryLogFiles {
-    /// What the log has beyond the last file goes to a new one.
+    /// Puts the entries after the last file into a new file.
     fn add(&mut self, log: &MemoryLog) {
         let from = self.ranges.last().map_or(0, |(_, last)| last + 1);
         let new = log.entries.range(from..).next();
@@ -201,7 +201,7 @@ impl MemoryLogFiles {
         }
     }
 
-    /// The files that go once all up to `upto` is dead.
+    /// Removes and returns the files that a purge up to `upto` deletes.
     fn purge(&mut self, upto: u64) -> Vec<(u64, u64)> {
         let end = upto.saturating_add(u64::from(self.greedy));
         let goes = |&mut (_, last): &mut (u64, u64)| last <= end;
@@ -210,7 +210,7 @@ impl MemoryLogFiles {
 }
 
 impl Platter {
-    /// One write or sync. With no power left it does nothing, and nothing after it does.
+    /// Counts one write or sync. Once power is lost, this and all later steps fail.
     fn step(&mut self, boot: u64, step: DiskStep) -> Result<(), EngineError> {
         self.power(boot)?;
         self.steps += 1;
@@ -240,7 +240,7 @@ impl Platter {
         self.wal.push(write);
     }
 
-    /// All that was written to the log so far is on disk.
+    /// Makes all writes to the log durable.
     fn settle_log(&mut self) {
         self.tables.add(&self.live);
         self.flushed = self.live.clone();
@@ -292,7 +292,7 @@ impl File {
             let from = self.bytes.len() - zeros;
             self.bytes.iter_mut().skip(from).for_each(|byte| *byte = 0);
         }
-        // Or arrive as others.
+        // Or a byte may be corrupted.
         if kept > 0
             && picks.below(4) == 0
             && let Some(byte) = self.bytes.get_mut(self.synced + picks.below(kept))
@@ -303,7 +303,7 @@ impl File {
     }
 }
 
-/// A small generator: what a seed survives must be the same on every run.
+/// A small seeded generator, so that the same data survives on every run.
 #[derive(Debug, Default)]
 struct Picks(u64);
 
@@ -333,51 +333,50 @@ impl Disk {
         self.lock().live.entries.keys().next().copied()
     }
 
-    /// The power goes at the `step`-th write or sync from now on, which is not done.
+    /// Loses power at the `step`-th write or sync from now, which is not performed.
     pub fn fail_at(&self, step: u64) {
         let mut platter = self.lock();
         platter.fail_at = Some(platter.steps.saturating_add(step));
     }
 
-    /// The process ends here: nothing that it still does reaches the disk.
+    /// Stops the process: none of its later writes reach the disk.
     pub fn stop(&self) {
         self.lock().dead = true;
     }
 
-    /// Writes find no room, or find it again. Outlives a crash.
+    /// Sets whether the disk is full. This survives a crash.
     pub fn fill(&self, full: bool) {
         self.lock().faults.full = full;
     }
 
-    /// Whether writes find no room.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.lock().faults.full
     }
 
-    /// The next sync fails, and what it was to make durable is not.
+    /// Makes the next sync fail without making anything durable.
     pub fn fail_sync(&self) {
         self.lock().faults.sync_fails = true;
     }
 
-    /// Syncs take up to `usual_us` from here on, of which the seed picks.
+    /// From now on, each sync takes a seeded random time of up to `usual_us`.
     pub fn slow_down(&self, usual_us: u64, seed: u64) {
         let mut platter = self.lock();
         platter.syncs.usual_us = usual_us;
         platter.syncs.picks = Picks(seed);
     }
 
-    /// The next sync takes so much longer.
+    /// Delays the next sync by `us` microseconds.
     pub fn stall(&self, us: u64) {
         self.lock().syncs.stall_us = us;
     }
 
-    /// From here on a purge takes an entry too many now and then: a bug to be found.
+    /// Plants a bug: a purge sometimes removes one entry too many.
     pub fn purge_greedily(&self) {
         self.lock().tables.greedy = true;
     }
 
-    /// Ends all faults that are still to strike, but not a power loss that has struck.
+    /// Cancels all pending faults. Does not undo a power loss that has occurred.
     pub fn mend(&self) {
         let mut platter = self.lock();
         platter.faults.full = false;
@@ -392,14 +391,14 @@ impl Disk {
         self.lock().steps
     }
 
-    /// Whether a write found no power.
+    /// Whether the disk has lost power or was stopped.
     #[must_use]
     pub fn is_dead(&self) -> bool {
         self.lock().dead
     }
 
-    /// Stops the machine and turns it on again: engines on this disk are dead from now on, and a
-    /// new one finds what survived.
+    /// Crashes and reboots the machine. Existing engines on this disk are dead, and a new one finds
+    /// the data that survived.
     pub fn crash(&self, crash: Crash) {
         self.lock().crash(crash);
     }
@@ -414,7 +413,7 @@ impl Disk {
             .collect()
     }
 
-    /// Turns one durable bit of log or book, if there is any. The machine must be off.
+    /// Flips one durable bit of the Raft log or the audit log, if any. The machine must be off.
     pub fn rot(&self, seed: u64) {
         let mut picks = Picks(seed);
         let platter = &mut *self.lock();
@@ -433,7 +432,7 @@ impl Disk {
         }
     }
 
-    /// Index of the last log entry that the power may go after.
+    /// Index of the last Raft entry that would survive a power loss.
     #[must_use]
     pub fn durable_log(&self) -> Option<u64> {
         let platter = self.lock();
@@ -446,7 +445,7 @@ impl Disk {
         log.last()
     }
 
-    /// What the power may go after of each segment.
+    /// The bytes of each segment that would survive a power loss.
     #[must_use]
     pub fn durable_segments(&self) -> BTreeMap<u64, Vec<u8>> {
         let platter = self.lock();
@@ -458,7 +457,7 @@ impl Disk {
             .collect()
     }
 
-    /// Changes the segments behind the engine's back, and durably.
+    /// Durably changes the segments, bypassing the engine.
     pub fn edit_segments(&self, edit: impl FnOnce(&mut BTreeMap<u64, Vec<u8>>)) {
         let mut segments = self.segments();
         edit(&mut segments);
@@ -474,7 +473,7 @@ impl Disk {
     }
 }
 
-/// The twin of the real engine, on a [`Disk`].
+/// The simulated engine, which stores its data on a [`Disk`].
 #[derive(Debug)]
 pub struct Memory {
     disk: Disk,
@@ -485,7 +484,7 @@ pub struct Memory {
     payloads: DiskPayloads,
 }
 
-/// A whole state that waits to take the place of the one on the disk.
+/// A staged state that is waiting to replace the current one.
 #[derive(Debug, Default)]
 struct StagedRows {
     tickets: u64,
@@ -493,7 +492,7 @@ struct StagedRows {
 }
 
 impl Memory {
-    /// Opens what the disk holds.
+    /// Opens the data on the disk.
     pub fn open(disk: &Disk) -> Result<Self, EngineError> {
         let mut platter = disk.lock();
         let boot = platter.boot;
@@ -584,7 +583,7 @@ impl Engine for Memory {
         Ok(())
     }
 
-    /// A purge leaves no bytes behind here.
+    /// Does nothing, because a simulated purge leaves no bytes behind.
     fn rotate_log(&self) -> Result<(), EngineError> {
         self.read().map(drop)
     }
@@ -596,7 +595,7 @@ impl Engine for Memory {
             purged: purged.to_vec(),
         });
         drop(platter);
-        // Files go at once and for good: the mark must not be lost once its entries are.
+        // Files are deleted immediately, so the purge mark must be durable first.
         self.sync()?;
         let mut platter = self.read()?;
         for (first, last) in platter.tables.purge(upto) {
@@ -705,7 +704,7 @@ impl Engine for Memory {
         self.payloads.sync()?;
         self.book().sync()?;
         let mut platter = self.step(DiskStep::Write)?;
-        // One table file of each family, log included, becomes durable at once.
+        // A flush atomically makes all column families durable, including the log.
         platter.state_flushed = platter.state.clone();
         platter.settle_log();
         Ok(platter.state.applied.as_ref().map(|applied| applied.index))
@@ -771,7 +770,7 @@ impl Engine for Memory {
     }
 }
 
-/// Turns one bit.
+/// Flips one bit.
 fn turn(bytes: &mut [u8], picks: &mut Picks) {
     let at = picks.below(bytes.len());
     if let Some(byte) = bytes.get_mut(at) {

@@ -11,15 +11,15 @@ use crate::segments::{Files, Segments};
 
 /// One temporary file of each kind.
 pub(crate) trait PartFiles {
-    /// Makes it anew, empty. Not durable.
+    /// Creates a new empty file, replacing any previous one. Not durable.
     fn begin(&mut self, part: IncomingPart) -> Result<(), EngineError>;
-    /// Writes at its end. Not durable.
+    /// Appends to the file. Not durable.
     fn append(&mut self, part: IncomingPart, bytes: &[u8]) -> Result<(), EngineError>;
-    /// Makes its bytes durable.
+    /// Makes the file's bytes durable.
     fn sync(&mut self, part: IncomingPart) -> Result<(), EngineError>;
 }
 
-/// Who writes which.
+/// Tracks the current writer of each temporary file.
 #[derive(Debug)]
 pub(crate) struct PartWriters<P> {
     files: P,
@@ -42,7 +42,7 @@ impl<P: PartFiles> PartWriters<P> {
         }
     }
 
-    /// Checks bytes, then writes them.
+    /// Verifies received bytes, then writes them.
     pub(crate) fn take<F: Files>(
         &mut self,
         book: &DiskMutex<Segments<F>>,
@@ -61,7 +61,8 @@ impl<P: PartFiles> PartWriters<P> {
             incoming.differs_at = (same < held.len()).then_some(at.saturating_add(same as u64));
         }
         self.files.append(incoming.part, bytes)?;
-        // A crash here, or any time before it is whole, leaves a temporary file: removed at open.
+        // A crash before the segment is complete leaves a temporary file, which the next start
+        // removes.
         writer.unsynced_bytes = writer.unsynced_bytes.saturating_add(bytes.len() as u64);
         if writer.unsynced_bytes >= SYNC_INCOMING_BYTES {
             self.files.sync(incoming.part)?;
@@ -71,7 +72,7 @@ impl<P: PartFiles> PartWriters<P> {
         Ok(())
     }
 
-    /// Puts it where it belongs.
+    /// Syncs a complete incoming segment and moves it into place.
     pub(crate) fn put<F: Files>(
         &mut self,
         book: &DiskMutex<Segments<F>>,

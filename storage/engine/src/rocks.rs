@@ -68,13 +68,13 @@ const GROUP: u32 = 0;
 const MARK: u8 = 0;
 const ROW: u8 = 1;
 
-/// Between two looks at what `RocksDB` does by itself.
+/// Interval between polls of `RocksDB`'s background flushes.
 const FLUSH_CHECK_EVERY: Duration = Duration::from_millis(1);
 
-/// What `IN_USE` says of whoever gives each write to the log a mark.
+/// The content of `IN_USE` if every write in the write-ahead log carries a sequence mark.
 const MARKS: &[u8] = b"marks\n";
 
-/// Where the parts of a node's directory are.
+/// The locations of a node's data.
 #[derive(Clone, Debug)]
 pub struct Paths {
     /// The database: log and state.
@@ -83,25 +83,25 @@ pub struct Paths {
     pub segments: PathBuf,
 }
 
-/// The real engine.
+/// The production engine.
 pub struct Rocks {
     db: DB,
-    /// The log, once it stands in files.
+    /// The Raft log, after migration to files.
     files: OnceLock<LogFiles>,
-    /// The log's rows before that. Held while they are carried over.
+    /// The index range of the Raft log's rows before the migration, which holds this lock.
     log: DiskMutex<LogEnds>,
-    /// Held over a write to the log, so that their numbers ascend.
+    /// Held during a write to the write-ahead log, so that sequence numbers ascend.
     writes: DiskMutex<Writes>,
-    /// Held over a state write, and by a flush while it draws its line.
+    /// Held during a state write, and by a flush while it switches memtables.
     gate: DiskMutex<FlushState>,
     /// One flush at a time.
     flushing: DiskMutex<()>,
     staged: DiskMutex<StagedFile>,
     segments: DiskMutex<Segments<Directory>>,
-    /// Taken before `segments` where both are.
+    /// Lock order: `parts` before `segments`.
     parts: DiskMutex<PartWriters<DirectoryParts>>,
     payloads: PayloadFolder,
-    /// Released by the operating system, however this process ends.
+    /// The directory's lock, which the operating system releases however this process ends.
     _in_use: File,
 }
 
@@ -126,8 +126,8 @@ impl std::fmt::Debug for Rocks {
 }
 
 impl Rocks {
-    /// Opens or makes the directories. Refused while another process has them open, and when a
-    /// newer version wrote them. What a power cut has left of writes that no sync covered is cut.
+    /// Opens or creates the directories, and truncates unsynced writes that a power loss has torn.
+    /// Fails if another process has them open, or a newer version wrote them.
     pub fn open(paths: &Paths) -> Result<Self, EngineError> {
         Self::check_not_newer(paths)?;
         let path = &paths.database;
@@ -141,7 +141,7 @@ impl Rocks {
         let db = DB::open_cf_descriptors(&options::database()?, path, families)
             .map_err(|source| store("open", source))?;
         if !marked {
-            // A crash here leaves a log of this process, and none to mend in it.
+            // A crash here leaves only this process's write-ahead log, which needs no repair.
             (&in_use)
                 .write_all(MARKS)
                 .and_then(|()| in_use.sync_all())
@@ -170,7 +170,7 @@ impl Rocks {
         Ok(rocks)
     }
 
-    /// Refuses the directory of a newer version, without writing anything.
+    /// Rejects a directory that a newer version wrote, without writing anything.
     ///
     /// # Errors
     /// [`EngineError::NewerFormat`], or the directory cannot be read.
@@ -192,7 +192,7 @@ impl Rocks {
             .expect("all families are opened with the database")
     }
 
-    /// A write through the write-ahead log, in order, not synced. How many bytes it had.
+    /// Writes a batch through the write-ahead log, in order and without a sync. Returns its size.
     fn write_log(&self, op: &'static str, mut batch: WriteBatch) -> Result<u64, EngineError> {
         let mut writes = self.writes.lock();
         batch.put_log_data(writes.next());
@@ -201,9 +201,9 @@ impl Rocks {
         Ok(bytes)
     }
 
-    /// Keeps the memory tables away from the size at which `RocksDB` would flush them itself. Who
-    /// calls may be the thread that consensus runs on: it waits for the disk only where a table
-    /// would grow too large.
+    /// Keeps the memtables below the size at which `RocksDB` would flush them itself. The caller
+    /// may be the consensus thread, so this waits for the disk only if a memtable would grow too
+    /// large.
     fn count_unflushed(&self, bytes: u64) -> Result<(), EngineError> {
         let mut gate = self.gate.lock();
         gate.unflushed_bytes = gate.unflushed_bytes.saturating_add(bytes);
@@ -221,15 +221,15 @@ impl Rocks {
         })
     }
 
-    /// From here on writes go to new tables, and `RocksDB` writes the old ones to disk in its own
-    /// time: with the segments, which are synced first, all that was applied. Whether it did so: it
-    /// may have no place for more tables yet.
+    /// Syncs the segments, then switches to new memtables. `RocksDB` writes the old ones, which
+    /// hold everything applied so far, in the background. Returns false if there is no room for
+    /// more memtables yet.
     fn set_aside(&self) -> Result<bool, EngineError> {
-        // It would wait, with all who write.
+        // A flush would now block, and all writers with it.
         if self.tables_aside()? >= TABLES_ASIDE_LIMIT {
             return Ok(false);
         }
-        // Once outside the gate, so that the second syncs below find little left to do.
+        // Sync once outside the lock, so that the syncs under it have little left to do.
         self.sync_segments()?;
         self.sync()?;
         let mut options = FlushOptions::default();
@@ -254,7 +254,7 @@ impl Rocks {
         }
     }
 
-    /// How many tables of one family wait to be written to disk, at most.
+    /// The highest number of unwritten immutable memtables in any column family.
     fn tables_aside(&self) -> Result<u64, EngineError> {
         let mut waiting: u64 = 0;
         for name in FAMILIES {
@@ -267,7 +267,7 @@ impl Rocks {
         Ok(waiting)
     }
 
-    /// Waits for tables that were set aside. `RocksDB` tells nobody when it is done.
+    /// Polls until all immutable memtables are written, because `RocksDB` gives no notification.
     fn wait_flushed(&self) -> Result<(), EngineError> {
         let mut polls = 0;
         while self.tables_aside()? > 0 {
@@ -311,8 +311,8 @@ impl Rocks {
 }
 
 impl Drop for Rocks {
-    /// `RocksDB` writes its tables as it closes: the segments go first, as in every flush. Nothing
-    /// depends on it: an orderly stop has flushed, and after any other the log is replayed.
+    /// `RocksDB` flushes when it closes, so sync the segments first, as in every flush. This is
+    /// best effort: a graceful stop has already flushed, and otherwise the Raft log is replayed.
     fn drop(&mut self) {
         let synced = self.book().sync().and_then(|()| self.payloads.sync());
         if let Err(error) = synced.and_then(|()| self.write_pending()) {
@@ -365,7 +365,7 @@ impl Engine for Rocks {
         self.files.get().map_or(Ok(()), LogFiles::rotate)
     }
 
-    /// The format stands in the database however the log does: it says where that is.
+    /// The format is always stored in the database, because it determines where the Raft log is.
     fn put_meta(&self, key: MetaKey, value: &[u8]) -> Result<(), EngineError> {
         if key == MetaKey::Format {
             return wait_for_disk(|| {
@@ -452,7 +452,7 @@ impl Engine for Rocks {
         self.book().append(frame)
     }
 
-    /// Without the lock while the disk works: frames are appended meanwhile.
+    /// Releases the lock during the sync, so that frames can be appended meanwhile.
     fn sync_segments(&self) -> Result<(), EngineError> {
         self.payloads.sync()?;
         let mut book = self.book();
@@ -495,7 +495,8 @@ impl Engine for Rocks {
 
     fn forget(&self, before: u64) -> Result<(), EngineError> {
         let mut book = self.book();
-        // A file that is open is freed when it is closed: after the lock, for which commits wait.
+        // Hold the file open, so that its blocks are freed after releasing the lock that commits
+        // need.
         let oldest = book.oldest().map(|oldest| book.files().hold(oldest));
         let forgotten = book.forget(before);
         drop(book);
@@ -526,8 +527,8 @@ impl Engine for Rocks {
 
 const IN_USE: &str = "IN_USE";
 
-/// The file that says "in use", and whether who had it before gave each write to the log a mark.
-/// `RocksDB` has a file of its own, but tells of it in words only.
+/// Locks the `IN_USE` file. Also returns whether the previous process marked each write in the
+/// write-ahead log. `RocksDB` has its own lock file, but reports a conflict only as error text.
 fn lock(path: &Path) -> Result<(File, bool), EngineError> {
     let file = path.join(IN_USE);
     let mut options = OpenOptions::new();

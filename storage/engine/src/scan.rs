@@ -13,8 +13,8 @@ pub(crate) struct SegmentEnd {
     pub(crate) last: Option<SegmentTail>,
 }
 
-/// Walks the whole frames of a segment of `length` bytes, of which `read` gives up to so many from
-/// an offset on. What follows the last of them is not looked at: a torn write can leave anything.
+/// Scans the complete frames of a segment of `length` bytes. `read` takes an offset and a maximum
+/// length. Bytes after the last frame are ignored, because a torn write can leave anything.
 pub(crate) fn end_of(
     read: impl Fn(u64, usize) -> Result<Vec<u8>, EngineError>,
     segment: u64,
@@ -33,7 +33,7 @@ pub(crate) fn end_of(
         }
         let walked = chunk.len() - rest.len();
         end.offset += walked as u64;
-        // A frame is shorter than a chunk: one that does not begin a whole frame here never will.
+        // A frame is shorter than a chunk, so a larger read would not find one here either.
         if walked == 0 {
             break;
         }
@@ -47,7 +47,7 @@ pub(crate) fn frame_over(
     segment: u64,
     at: u64,
 ) -> Result<Option<u64>, EngineError> {
-    // The whole frames that end at or before it end where the one in question begins.
+    // The frames that end at or before `at` end where the wanted frame begins.
     let begin = end_of(
         |offset, length| {
             let before = usize::try_from(at.saturating_sub(offset)).unwrap_or(usize::MAX);
@@ -61,7 +61,7 @@ pub(crate) fn frame_over(
     Ok(frame.map(|frame| frame.header.frame_no))
 }
 
-/// The frame that these bytes are, if they are one whole frame and nothing else.
+/// Parses `bytes` if they are exactly one complete frame.
 pub(crate) fn whole_frame(segment: u64, bytes: &[u8]) -> Option<SegmentTail> {
     let frame = next_frame(bytes).ok()??;
     (frame.bytes.len() == bytes.len()).then(|| tail(segment, &frame))

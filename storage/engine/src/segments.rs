@@ -20,43 +20,43 @@ use crate::scan;
 
 /// A directory of append-only files, named by number.
 pub(crate) trait Files {
-    /// Number and length of each, their names durable.
+    /// The number and length of each file. Their names are durable.
     fn list(&self) -> Result<BTreeMap<u64, u64>, EngineError>;
     /// Bytes of `segment` from `offset` on, up to `length` of them; fewer at its end.
     fn read_at(&self, segment: u64, offset: u64, length: usize) -> Result<Vec<u8>, EngineError>;
-    /// Makes an empty file, whose name is durable on return.
+    /// Creates an empty file, whose name is durable on return.
     fn create(&mut self, segment: u64) -> Result<(), EngineError>;
     /// Writes at `offset`, which is the file's end. Not durable.
     fn append(&mut self, segment: u64, offset: u64, bytes: &[u8]) -> Result<(), EngineError>;
-    /// Cuts the file, durably.
+    /// Truncates the file, durably.
     fn cut(&mut self, segment: u64, length: u64) -> Result<(), EngineError>;
     /// Makes the file durable.
     fn sync(&mut self, segment: u64) -> Result<(), EngineError>;
-    /// Gives the synced temporary file its name, as one step, durable on return: among the
-    /// segments, in the place of one that is there, or as the head that waits.
+    /// Atomically and durably renames the synced temporary file: to a segment, replacing any
+    /// existing one, or to the staged open segment.
     fn place(&mut self, part: IncomingPart, segment: u64) -> Result<(), EngineError>;
-    /// Length of the head that waits, if one does.
+    /// Length of the staged segment, if there is one.
     fn staged(&self) -> Result<Option<u64>, EngineError>;
-    /// Bytes of the head that waits.
+    /// Reads bytes of the staged segment.
     fn read_staged(&self, offset: u64, length: usize) -> Result<Vec<u8>, EngineError>;
-    /// Gives the head that waits its name among the segments, as [`Files::place`].
+    /// Renames the staged segment to a regular segment, like [`Files::place`].
     fn adopt(&mut self, segment: u64) -> Result<(), EngineError>;
-    /// Removes the head that waits.
+    /// Removes the staged segment.
     fn discard(&mut self) -> Result<(), EngineError>;
     /// Removes a file, durably.
     fn remove(&mut self, segment: u64) -> Result<(), EngineError>;
-    /// What [`Files::keep_order`] and [`Files::follow`] wrote, if it was not lost.
+    /// The order that [`Files::keep_order`] and [`Files::follow`] saved, unless it was lost.
     fn order(&self) -> Option<Vec<SegmentLink>> {
         None
     }
-    /// Writes down which segments go on where others end, so that the next start need not look; or
-    /// that nothing is known. Not durable, and no error if it cannot be written.
+    /// Saves which segment continues which, so that the next start need not check. `None` clears
+    /// it. Not durable, and write errors are ignored.
     fn keep_order(&mut self, _order: Option<&[SegmentLink]>) {}
-    /// Adds the newest segment to it, if there is one.
+    /// Appends the newest segment to the saved order, if there is one.
     fn follow(&mut self, _newest: SegmentLink) {}
 }
 
-/// As many of the newest segments are looked into at each start, whatever was written down.
+/// This many of the newest segments are checked at each start, regardless of the saved order.
 const LOOKED_INTO: usize = 1024;
 
 /// The newest file.
@@ -65,14 +65,14 @@ struct NewestSegment {
     segment: u64,
     /// Its length in whole frames.
     end: u64,
-    /// Bytes past them: what a crash tore.
+    /// Bytes after the last complete frame, torn by a crash.
     torn: u64,
-    /// Has bytes that no sync covers. True after opening: a process that died may have left
-    /// frames with the operating system.
+    /// Whether it has unsynced bytes. True after opening, because a process that died may have left
+    /// frames in the page cache.
     unsynced: bool,
 }
 
-/// The book, open for writing or comparing.
+/// The audit log, open for writing or comparing frames.
 #[derive(Debug)]
 pub(crate) struct Segments<F> {
     files: F,
@@ -80,13 +80,13 @@ pub(crate) struct Segments<F> {
     closed: BTreeMap<u64, u64>,
     newest: Option<NewestSegment>,
     tail: Option<SegmentTail>,
-    /// What must come before each segment that does not go on where the one before it ends.
+    /// For each segment that follows a gap, the chain position at which the gap ends.
     holes: BTreeMap<u64, ChainPlace>,
 }
 
 impl<F: Files> Segments<F> {
-    /// Finds the end of the book. Changes nothing: a torn tail is cut by the first write, so that
-    /// who looks at the tail and refuses to go on leaves everything as it was.
+    /// Finds the end of the audit log without changing it. The first write truncates a torn tail,
+    /// so a caller that inspects the tail and refuses to start leaves everything as it was.
     pub(crate) fn open(files: F) -> Result<Self, EngineError> {
         let mut book = Self {
             closed: files.list()?,
@@ -126,7 +126,7 @@ impl<F: Files> Segments<F> {
             if !is_known {
                 self.find_hole(segment)?;
             }
-            // A damaged one is not held any more.
+            // `find_hole` drops a damaged segment.
             if self.end_of(segment).is_some() {
                 below = Some((segment, bytes));
             }
@@ -138,9 +138,9 @@ impl<F: Files> Segments<F> {
         Ok(())
     }
 
-    /// Which segment goes on where which one ends; none as long as there are holes.
+    /// Which segment continues which. `None` while there are gaps.
     fn order(&self) -> Option<Vec<SegmentLink>> {
-        // Before the oldest there is one as long as it may be fetched, or none for good.
+        // Ignore a gap before the oldest segment: it is yet to be backfilled, or was pruned.
         let oldest = self.held().map(|(segment, _)| segment).next();
         if self.holes.keys().any(|hole| Some(*hole) != oldest) {
             return None;
@@ -154,7 +154,7 @@ impl<F: Files> Segments<F> {
         Some(pairs.map(follows).collect())
     }
 
-    /// A crash left the newest file without a whole frame: the book ends before it.
+    /// The tail of the previous segment, for when a crash left the newest without a complete frame.
     fn tail_before(&self) -> Result<Option<SegmentTail>, EngineError> {
         let Some((&segment, &length)) = self.closed.last_key_value() else {
             return Ok(None);
@@ -190,7 +190,7 @@ impl<F: Files> Segments<F> {
         self.files.read_at(segment, offset, length.min(held))
     }
 
-    /// Writes or compares.
+    /// Writes a frame, or compares it with the one that is already there.
     pub(crate) fn append(&mut self, frame: SegmentFrame<'_>) -> Result<Wrote, EngineError> {
         match self.end_of(frame.segment) {
             Some(end) if frame.offset < end => self.compare(frame),
@@ -213,15 +213,15 @@ impl<F: Files> Segments<F> {
         Ok(())
     }
 
-    /// The file that has frames which no sync covers, and how far they go.
+    /// The segment that has unsynced frames, and the offset at which they end.
     #[cfg(feature = "rocksdb")]
     pub(crate) fn unsynced(&self) -> Option<(u64, u64)> {
         let newest = self.newest.filter(|newest| newest.unsynced)?;
         Some((newest.segment, newest.end))
     }
 
-    /// A sync of the file itself covered it up to `end`. A file that was closed meanwhile was
-    /// synced as it closed.
+    /// Records that the caller synced the file up to `end`. A file that was closed meanwhile was
+    /// synced when it closed.
     #[cfg(feature = "rocksdb")]
     pub(crate) fn synced(&mut self, segment: u64, end: u64) {
         if let Some(newest) = self.newest.as_mut()
@@ -242,7 +242,7 @@ impl<F: Files> Segments<F> {
         self.closed.first_key_value().map(|(&segment, _)| segment)
     }
 
-    /// What is held, in order.
+    /// The stored segments, in order.
     pub(crate) fn segments(&self) -> Vec<HeldSegment> {
         let mut segments = Vec::new();
         let mut above = None;
@@ -263,7 +263,7 @@ impl<F: Files> Segments<F> {
         segments
     }
 
-    /// What is not held, in order.
+    /// The gaps, in order.
     pub(crate) fn missing(&self) -> Vec<Missing> {
         let missing = |(&segment, &until): (&u64, &ChainPlace)| Missing {
             below: self.below(segment),
@@ -272,7 +272,7 @@ impl<F: Files> Segments<F> {
         self.holes.iter().map(missing).collect()
     }
 
-    /// Removes what is below a segment, the oldest first.
+    /// Removes the segments below `before`, oldest first.
     pub(crate) fn forget(&mut self, before: u64) -> Result<(), EngineError> {
         if self.end_of(before).is_none() {
             return Ok(());
@@ -285,20 +285,20 @@ impl<F: Files> Segments<F> {
         self.find_hole(before)
     }
 
-    /// Puts in place what has come whole into the temporary file, which is synced.
+    /// Moves a complete and synced temporary file into place.
     pub(crate) fn put(&mut self, incoming: &Incoming) -> Result<(), EngineError> {
         let segment = incoming.segment;
         if let Some(at) = incoming.differs_at {
             self.refuse_another(segment, at)?;
         }
         match incoming.part {
-            // A crash here leaves the head beside the book: adopted if the state counts it.
+            // A crash here leaves the segment staged. It is adopted if the state counts it.
             IncomingPart::Head => self.files.place(IncomingPart::Head, segment),
             IncomingPart::Segment => self.fill(incoming),
         }
     }
 
-    /// The head's beginning that waits.
+    /// Where the staged segment ends, if there is one.
     pub(crate) fn staged(&self) -> Result<Option<HeadPlace>, EngineError> {
         let Some(bytes) = self.files.staged()? else {
             return Ok(None);
@@ -317,7 +317,7 @@ impl<F: Files> Segments<F> {
             }))
     }
 
-    /// Makes the head's beginning the newest file.
+    /// Makes the staged segment the newest segment.
     pub(crate) fn adopt(&mut self) -> Result<(), EngineError> {
         let Some(HeadPlace { segment, bytes, .. }) = self.staged()? else {
             return Ok(());
@@ -341,7 +341,7 @@ impl<F: Files> Segments<F> {
         self.cut_torn()?;
         self.sync()?;
         self.files.adopt(segment)?;
-        // A crash before leaves it beside the book, and the state that counts it adopts it then.
+        // A crash before the rename leaves it staged, and the next start adopts it.
         if let Some(before) = self.newest.replace(NewestSegment::whole(segment, bytes))
             && before.segment != segment
         {
@@ -354,7 +354,7 @@ impl<F: Files> Segments<F> {
         Ok(())
     }
 
-    /// Removes the head's beginning that waits.
+    /// Removes the staged segment, if there is one.
     pub(crate) fn discard(&mut self) -> Result<(), EngineError> {
         match self.files.staged()? {
             Some(_) => self.files.discard(),
@@ -365,10 +365,10 @@ impl<F: Files> Segments<F> {
     fn fill(&mut self, incoming: &Incoming) -> Result<(), EngineError> {
         let (segment, until) = (incoming.segment, incoming.until);
         if self.holes.get(&until.records) != Some(&until) {
-            // Filled meanwhile.
+            // The gap was filled meanwhile.
             return Ok(());
         }
-        // Frames that it lacks, or another cut into segments: this node's own must be in it.
+        // It must contain all local frames in its range, with the same segment boundaries.
         if let Some(below) = self.below(until.records).filter(|&below| below > segment) {
             self.refuse_another(below, 0)?;
         }
@@ -379,7 +379,8 @@ impl<F: Files> Segments<F> {
             self.refuse_another(segment, incoming.bytes())?;
         }
         self.files.place(IncomingPart::Segment, segment)?;
-        // A crash before leaves what was there, with a temporary file; from here on it is whole.
+        // A crash before the rename leaves the old files and a temporary one; a crash after it
+        // leaves the complete segment.
         self.closed.insert(segment, incoming.bytes());
         self.find_hole(segment)?;
         self.find_hole(until.records)?;
@@ -390,8 +391,8 @@ impl<F: Files> Segments<F> {
         Ok(())
     }
 
-    /// Refuses if a whole frame of ours covers this byte, at which another has something else.
-    /// Bytes that are no frame are damage, and may be replaced.
+    /// Fails if a valid local frame covers the byte `at`, where the peer's copy differs. Bytes that
+    /// are not a valid frame are damage, and may be replaced.
     fn refuse_another(&self, segment: u64, at: u64) -> Result<(), EngineError> {
         let read = |offset, length| self.read(segment, offset, length);
         match scan::frame_over(read, segment, at)? {
@@ -432,12 +433,13 @@ impl<F: Files> Segments<F> {
         below.map(|(&segment, _)| segment).next()
     }
 
-    /// Looks whether the segment goes on where the one below it ends, by the hash between them.
+    /// Checks by the chain hash whether the segment continues the one below it, and records a gap
+    /// if not.
     fn find_hole(&mut self, segment: u64) -> Result<(), EngineError> {
         self.holes.remove(&segment);
         let bytes = self.read(segment, 0, HEADER_BYTES)?;
         let Some(header) = FrameHeader::parse(&bytes).ok().flatten() else {
-            // No frame opens it: it is not held, and what is below belongs to the next hole.
+            // It does not start with a frame. Drop it, so that it becomes part of the next gap.
             tracing::error!(segment, "an audit log segment is damaged at its start");
             self.closed.remove(&segment);
             return Ok(());
@@ -491,7 +493,8 @@ impl<F: Files> Segments<F> {
             .ok_or_else(|| self.gap(frame))?;
         self.cut_torn()?;
         self.files.append(frame.segment, end, frame.bytes)?;
-        // A crash here leaves a torn tail or a frame ahead of the state: cut, or compared.
+        // A crash here leaves a torn tail, which is truncated, or a frame ahead of the state, which
+        // the replay compares.
         let end = end + frame.bytes.len() as u64;
         self.newest = Some(NewestSegment {
             segment: frame.segment,
@@ -503,7 +506,7 @@ impl<F: Files> Segments<F> {
         Ok(Wrote::Written)
     }
 
-    /// A head's beginning is at or behind the end of the book.
+    /// Checks that the staged segment is not older than the newest segment.
     fn expect_newest(&self, segment: u64, frame_no: u64) -> Result<(), EngineError> {
         match self.newest {
             Some(newest) if newest.segment > segment => Err(EngineError::FrameGap {
@@ -515,7 +518,7 @@ impl<F: Files> Segments<F> {
         }
     }
 
-    /// A frame is written at the end of the book, in a row, or not at all.
+    /// Checks that the frame is the next one at the end of the audit log.
     fn expect_next(&self, frame: SegmentFrame<'_>, end: u64) -> Result<(), EngineError> {
         let next = self
             .tail
@@ -542,7 +545,7 @@ impl<F: Files> Segments<F> {
     fn roll(&mut self, segment: u64) -> Result<(), EngineError> {
         self.cut_torn()?;
         self.sync()?;
-        // A crash here leaves the next file out; the replay makes it.
+        // A crash here leaves the next file missing; the replay creates it.
         self.files.create(segment)?;
         // A crash here leaves it empty; the replay fills it.
         if let Some(newest) = self.newest.replace(NewestSegment::empty(segment)) {

@@ -19,7 +19,7 @@ use crate::error::EngineError;
 
 const BLOCK: usize = 32 << 10;
 const PIECE_HEADER: usize = 7;
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
 
 const FULL: u8 = 1;
@@ -27,23 +27,23 @@ const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
 
-/// Begins a mark. Chance, so that nothing else does.
+/// The start of a mark. Random bytes, which are unlikely to occur in other data.
 const MAGIC: [u8; 8] = [0xd3, 0x5f, 0xa9, 0x1c, 0x72, 0xe6, 0x08, 0xbb];
 const MARK_BYTES: usize = 32;
 
-/// Stands at the end of each write of ours. Writes are numbered from 1 on as long as a process has
-/// the directory open.
+/// The trailer of each write by this engine. Writes are numbered from 1 each time a process opens
+/// the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WriteMark {
-    /// Which write it is.
+    /// This write's number.
     number: u64,
-    /// Up to which write all was synced when it was made.
+    /// The last write that was known to be synced when this one was made.
     synced: u64,
     /// The number of the first write in this file.
     first: u64,
 }
 
-/// Counts the writes and what is synced of them.
+/// Counts the writes, and tracks which are synced.
 #[derive(Debug)]
 pub(crate) struct Writes(WriteMark);
 
@@ -56,23 +56,23 @@ impl Writes {
         })
     }
 
-    /// The mark of the next write, which the caller makes before anybody else may.
+    /// The mark for the next write. The caller must perform that write before any other.
     pub(crate) fn next(&mut self) -> [u8; MARK_BYTES] {
         self.0.number += 1;
         self.0.encode()
     }
 
-    /// Number of the last one.
+    /// The number of the last write.
     pub(crate) const fn last(&self) -> u64 {
         self.0.number
     }
 
-    /// A sync has covered all up to this number.
+    /// Records that all writes up to `number` are synced.
     pub(crate) fn synced(&mut self, number: u64) {
         self.0.synced = self.0.synced.max(number);
     }
 
-    /// The next one goes to another file.
+    /// Records that the next write goes to a new file.
     pub(crate) const fn begin_file(&mut self) {
         self.0.first = self.0.number + 1;
     }
@@ -104,19 +104,19 @@ impl WriteMark {
     }
 }
 
-/// What the newest file has at its end.
+/// The condition of the newest file's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WalEnd {
-    /// A record that cannot be what a power cut has left, or that a sync had covered.
+    /// Damage that a power loss cannot explain, or in a record that was synced.
     Damaged { at: u64 },
-    /// From here on what a power cut has left of writes that nobody was told of.
+    /// A power loss tore the unacknowledged writes from this offset on.
     Torn { at: u64 },
-    /// Whole records, and perhaps the beginning of one more, which `RocksDB` passes over.
+    /// Complete records, possibly followed by a truncated one that `RocksDB` ignores.
     Whole,
 }
 
-/// Cuts off what a power cut has left of writes that nobody was told of. Before the database is
-/// opened, and only if whoever had it open before gave each write a [`WriteMark`].
+/// Truncates unacknowledged writes that a power loss has torn. Call this before opening the
+/// database, and only if the previous process gave each write a [`WriteMark`].
 pub(crate) fn mend(database: &Path) -> Result<(), EngineError> {
     let Some(path) = newest(database)? else {
         return Ok(());
@@ -138,13 +138,13 @@ pub(crate) fn mend(database: &Path) -> Result<(), EngineError> {
                  had not been acknowledged"
             );
             let cut = file.set_len(at).and_then(|()| file.sync_all());
-            // A crash before leaves it torn, to be cut by the next start.
+            // A crash before the sync leaves a torn tail, which the next start truncates.
             cut.map_err(failed("cut"))
         }
     }
 }
 
-/// The newest file that has anything in it.
+/// The newest non-empty log file.
 fn newest(database: &Path) -> Result<Option<PathBuf>, EngineError> {
     let failed = |source| EngineError::Io {
         op: "list",
@@ -191,7 +191,7 @@ fn end_of(file: &File) -> io::Result<WalEnd> {
                         WalEnd::Damaged { at: begin }
                     });
                 }
-                // `RocksDB` passes over it, which is right unless a sync had covered it.
+                // `RocksDB` ignores a truncated record, which is correct unless it was synced.
                 WalPiece::Short => {
                     let begin = record.begin.unwrap_or(offset + at as u64);
                     let behind = look_behind(file, begin, record.number)?;
@@ -229,17 +229,17 @@ fn read(file: &File, offset: u64) -> io::Result<Vec<u8>> {
 /// The record that is being read.
 #[derive(Default)]
 struct WalRecord {
-    /// Where it begins; none between two records.
+    /// Its offset. `None` between two records.
     begin: Option<u64>,
     /// Its last bytes so far.
     tail: Vec<u8>,
-    /// Number of the last whole one.
+    /// The write number of the last complete record.
     number: Option<u64>,
 }
 
 impl WalRecord {
-    /// Whether the piece may stand here. What the check is right of and cannot be is left to
-    /// `RocksDB` to refuse.
+    /// Adds a fragment, and returns whether it may come next. A fragment that has a valid checksum
+    /// but is out of sequence is left for `RocksDB` to reject.
     fn add(&mut self, kind: u8, at: u64, body: &[u8]) -> bool {
         let begins = matches!(kind, FULL | FIRST);
         if begins != self.begin.is_none() {
@@ -263,17 +263,17 @@ impl WalRecord {
 }
 
 enum WalPiece {
-    /// The check is right.
+    /// A fragment with a valid checksum.
     Body {
         kind: u8,
         end: usize,
     },
     Damaged,
-    /// The block has no more.
+    /// The block has no more fragments.
     None,
-    /// A kind that is not written here.
+    /// A kind of fragment that this engine never writes.
     NotOurs,
-    /// The file ends in it.
+    /// The file ends within the fragment.
     Short,
 }
 
@@ -308,12 +308,12 @@ fn piece(block: &[u8], at: usize) -> WalPiece {
     }
 }
 
-/// What is found from a record on that cannot be read.
+/// The evidence found in and after an unreadable record.
 #[derive(Default)]
 struct Behind {
     /// A sector of nothing but zeros: a page that did not reach the disk.
     hole: bool,
-    /// A sync had covered the record when something behind it was written.
+    /// A later write's mark shows that the record had been synced.
     synced: bool,
 }
 
@@ -329,7 +329,7 @@ fn look_behind(file: &File, begin: u64, number: Option<u64>) -> io::Result<Behin
         }
         let from = usize::try_from(begin.saturating_sub(offset)).unwrap_or(0);
         found.hole |= has_hole(&block, from);
-        // A mark may go over the end of a block, and on behind the next piece's header.
+        // A mark may span a block boundary, and continue after the next fragment's header.
         seam.extend(block.iter().skip(PIECE_HEADER).take(MARK_BYTES));
         let behind = block.get(from..).unwrap_or_default();
         found.synced |= marks(&seam).chain(marks(behind)).any(|mark| {
@@ -359,12 +359,12 @@ fn marks(bytes: &[u8]) -> impl Iterator<Item = WriteMark> {
         .filter_map(WriteMark::parse)
 }
 
-/// As `RocksDB` stores it.
+/// Masks a checksum in the way that `RocksDB` stores it.
 const fn masked(crc: u32) -> u32 {
     (!crc).rotate_right(15).wrapping_add(0xa282_ead8)
 }
 
-/// CRC-32C, without its last step.
+/// CRC-32C, without the final inversion.
 fn crc(crc: u32, bytes: &[u8]) -> u32 {
     bytes.iter().fold(crc, |crc, &byte| {
         let [low, ..] = crc.to_le_bytes();

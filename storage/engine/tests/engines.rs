@@ -1,4 +1,4 @@
-//! The same promises, asked of the real engine and of its twin.
+//! Runs the same tests on the production engine and the simulated one.
 #![expect(
     clippy::indexing_slicing,
     clippy::unwrap_used,
@@ -28,16 +28,16 @@ use self::payloads::{
     payloads_are_written_at_their_offsets_and_survive_reopening,
 };
 
-/// Something that can be opened again after the engine was closed in order.
+/// Storage that can be reopened after its engine was closed gracefully.
 trait Machine {
     type Engine: Engine;
     fn try_open(&self) -> Result<Self::Engine, EngineError>;
     fn open(&self) -> Self::Engine {
         self.try_open().unwrap()
     }
-    /// Changes a byte of a segment behind the closed engine's back.
+    /// Changes a byte of a segment while the engine is closed.
     fn damage(&self, segment: u64, at: usize);
-    /// Deletes a payload file behind the engine's back.
+    /// Deletes a payload file, bypassing the engine.
     fn lose_payloads(&self, file: u64);
 }
 
@@ -137,7 +137,7 @@ mod files {
     }
 }
 
-/// Runs each claim against all.
+/// Runs each test on every engine.
 macro_rules! claims {
     ($($claim:ident),* $(,)?) => {
         mod on_memory {
@@ -537,7 +537,7 @@ mod directory {
         assert_eq!(names, ["notes.txt", "order"]);
     }
 
-    /// A process dies with what it has not synced: the disk is what a copy of the directory has.
+    /// Simulates a crash by copying the directory, which loses the writes that are still buffered.
     #[test]
     fn a_crash_after_a_purge_leaves_a_log_that_begins_where_it_says() {
         let (real, crashed) = (Real::default(), Real::default());
@@ -558,7 +558,7 @@ mod directory {
         assert_eq!(engine.log_range(), None);
     }
 
-    /// Said at once, and not after the two minutes that a flush may take.
+    /// The error is reported immediately, without waiting for the flush.
     #[test]
     fn a_flush_that_the_disk_refuses_is_an_error() {
         let real = Real::default();

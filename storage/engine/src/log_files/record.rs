@@ -10,7 +10,7 @@ use crate::engine::MetaKey;
 
 pub(super) const HEADER_BYTES: usize = 32;
 const ALIGN: usize = 8;
-/// Stamp and check.
+/// The end of the stamp and checksum fields.
 const CHECK_END: usize = 12;
 
 const BEGIN: u8 = 1;
@@ -20,10 +20,10 @@ const PURGE: u8 = 4;
 const TRUNCATE: u8 = 5;
 const NOTE: u8 = 6;
 
-/// What a write does.
+/// The operation in a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LogOperation<'a> {
-    /// Stands first in each file and says what the files before had come to.
+    /// The first record of each file, which summarizes the earlier files.
     Begin(Begin),
     /// Appends entries: the first one's index, and each one's bytes.
     Entries {
@@ -34,40 +34,40 @@ pub(super) enum LogOperation<'a> {
         key: MetaKey,
         value: &'a [u8],
     },
-    /// Entries up to this one are gone.
+    /// Removes the entries up to and including `upto`.
     Purge {
         upto: u64,
         purged: &'a [u8],
     },
-    /// Entries from this one on are gone.
+    /// Removes the entries from `from` on.
     Truncate {
         from: u64,
     },
-    /// Nothing but the numbers in its header.
+    /// No operation: it only carries the sequence numbers in its header.
     Note,
 }
 
-/// What a file needs to know of those before it.
+/// The log's identity and state at the start of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Begin {
-    /// Which log the file is of.
+    /// The log's ID.
     pub(super) log: u64,
-    /// Which file of it.
+    /// The file's number.
     pub(super) file: u64,
-    /// Entries below are purged.
+    /// Entries below this index are purged.
     pub(super) first: u64,
     pub(super) meta: Vec<(MetaKey, Vec<u8>)>,
 }
 
-/// Writes are numbered through all files.
+/// A write's sequence numbers, which continue across files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Numbers {
     pub(super) number: u64,
-    /// Up to which write a sync had covered all when this one was made.
+    /// The last write that was known to be synced when this one was made.
     pub(super) synced: u64,
 }
 
-/// A whole record, and where the next one would begin.
+/// A complete record, and the offset of the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LogFileRecord<'a> {
     pub(super) numbers: Numbers,
@@ -75,7 +75,7 @@ pub(super) struct LogFileRecord<'a> {
     pub(super) end: usize,
 }
 
-/// Makes `out` the record.
+/// Encodes a record into `out`, replacing its content.
 pub(super) fn write(out: &mut Vec<u8>, (stamp, numbers): (u64, Numbers), body: &LogOperation<'_>) {
     out.clear();
     out.put_u64(stamp);
@@ -123,7 +123,8 @@ pub(super) fn write(out: &mut Vec<u8>, (stamp, numbers): (u64, Numbers), body: &
     out.resize(out.len().next_multiple_of(ALIGN), 0);
 }
 
-/// The stamp counts too: with a damaged one in a file's first record, all others would look old.
+/// The checksum covers the stamp: a damaged stamp in a file's first record would otherwise make all
+/// other records look stale.
 fn check_of(stamp: u64, rest: &[u8]) -> u32 {
     let mut check = crc32fast::Hasher::new();
     check.update(&stamp.to_be_bytes());
@@ -146,7 +147,7 @@ fn length_of(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("an entry has 32 MiB at most, and a write a few of them")
 }
 
-/// The record of a file with this stamp that begins at `at`, if a whole one does.
+/// Decodes the record at `at`, if it is complete and has this stamp.
 pub(super) fn read(bytes: &[u8], at: usize, stamp: u64) -> Option<LogFileRecord<'_>> {
     let mut header = bytes.get(at..)?.get(..HEADER_BYTES)?;
     if header.get_u64() != stamp {
@@ -170,9 +171,9 @@ pub(super) fn read(bytes: &[u8], at: usize, stamp: u64) -> Option<LogFileRecord<
     })
 }
 
-/// Where the bytes of each entry begin in a record of entries that begins at `at`.
+/// The offset and length of each entry in an `Entries` record that begins at `at`.
 pub(super) fn places(at: u64, rows: &[&[u8]]) -> impl Iterator<Item = (u64, u64)> {
-    // Kind, first index, and each entry's length before it.
+    // Skip the kind and the first index. Each entry follows its 4-byte length.
     let mut next = at + HEADER_BYTES as u64 + 9;
     rows.iter().map(move |row| {
         let (begin, length) = (next + 4, row.len() as u64);
@@ -187,7 +188,7 @@ pub(super) fn stamp_of(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(stamp.unwrap_or_default())
 }
 
-/// Whole records from `from` on, wherever they begin.
+/// All valid records from `from` on, at any aligned offset.
 pub(super) fn behind(
     bytes: &[u8],
     from: usize,

@@ -36,7 +36,7 @@ fn held(log: &LogFiles) -> Vec<(u64, Bytes)> {
     log.read(0..u64::MAX, usize::MAX).unwrap()
 }
 
-/// Names and contents.
+/// File names and contents.
 type Files = BTreeMap<String, Vec<u8>>;
 
 fn files(directory: &TempDir) -> Files {
@@ -107,7 +107,7 @@ fn a_purged_entry_leaves_the_disk_however_small_the_later_ones_are() {
     assert!(!is_on_disk(&directory, &key));
     drop(log);
 
-    // What a crash during the purge leaves, and what an earlier release has put aside.
+    // Restore the purged file, as left by a crash during the purge or by an earlier release.
     let (name, purged) = before.first_key_value().unwrap();
     for name in [name.clone(), name.replace(IN_USE, SPARE)] {
         let mut left = files(&directory);
@@ -228,7 +228,7 @@ fn files_that_are_missing_foreign_or_renamed_are_refused() {
             assert!(named, "{name} {damage}: {refused}");
         }
     }
-    // Cut behind its beginning. What the newest lacks then nobody can know but by what was signed.
+    // Truncate an older file. For the newest file, only signed checkpoints can reveal this.
     let cut = refused(&|files| files.get_mut(names[0]).unwrap().truncate(3 << 20));
     assert!(matches!(cut, EngineError::LogDamaged { .. }), "{cut}");
 }
@@ -254,7 +254,7 @@ fn no_bit_of_a_log_that_was_synced_and_closed_can_take_an_entry_away_unseen() {
     }
 }
 
-/// What is done to a log.
+/// An operation on the log.
 #[derive(Clone, Debug)]
 enum Act {
     Append(Vec<usize>),
@@ -277,7 +277,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// What a reader finds.
+/// The log's readable content: entries, vote and purge mark.
 type Found = (Vec<(u64, Bytes)>, Option<Vec<u8>>, Option<Vec<u8>>);
 
 fn found(log: &LogFiles) -> Found {
@@ -309,16 +309,16 @@ impl Act {
     }
 }
 
-/// The files as they are sure to be on the disk.
+/// Models the file contents that are guaranteed to be on disk.
 struct Durable {
     files: Files,
-    /// As they were before the last act.
+    /// The files as written, before the latest operation.
     before: Files,
 }
 
 impl Durable {
-    /// Before a file is begun all in the one before is synced, and the new one's first record is
-    /// before anything else is written there.
+    /// Updates the model after an operation. Starting a file syncs the previous file and the new
+    /// file's first record.
     fn follow(&mut self, act: &Act, now: Files) {
         let newest = |files: &Files| {
             let names = files.keys().filter(|name| name.ends_with(IN_USE));
@@ -336,7 +336,7 @@ impl Durable {
         self.before = now;
     }
 
-    /// Of each sector that no sync has covered a power cut leaves the old bytes or the new.
+    /// Simulates a power loss: each unsynced sector has either its old or its new bytes.
     fn cut(&self, mut stays: impl FnMut() -> bool) -> Files {
         let file = |(name, new): (&String, &Vec<u8>)| {
             let mut bytes = self.files.get(name).cloned().unwrap_or_default();
@@ -355,8 +355,8 @@ impl Durable {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
 
-    /// After a power cut the log is as it was after one of the writes since the last sync, or at
-    /// that sync; it goes on from there, and a second cut changes nothing about that.
+    /// After a power loss, the log is as it was at the last sync or after one of the later writes.
+    /// It can continue from there, and a second power loss does not change that.
     #[test]
     fn a_power_cut_leaves_what_was_synced_and_whole_writes_behind_it(
         acts in prop::collection::vec(act(), 1..40),
@@ -381,7 +381,7 @@ proptest! {
         let cut = place(&durable.cut(|| *stay.next().unwrap()));
         let after = open(&cut).unwrap();
         prop_assert!(since.contains(&found(&after)), "{:?}", after.range());
-        // What is written then is not mixed with what was lost.
+        // New writes are not mixed with the remains of lost ones.
         Act::Append(more).run(&after);
         after.sync().unwrap();
         let (expected, now) = (found(&after), files(&cut));
@@ -390,7 +390,7 @@ proptest! {
         prop_assert_eq!(&found(&open(&cut).unwrap()), &expected);
     }
 
-    /// No byte of what a later write knows to be synced can change unseen.
+    /// A change to any byte that a later write marks as synced is detected.
     #[test]
     fn damage_to_what_was_synced_is_refused(
         lengths in prop::collection::vec(0_usize..3000, 1..9),
@@ -400,11 +400,11 @@ proptest! {
         let directory = tempfile::tempdir().unwrap();
         let log = create(&directory);
         Act::Append(lengths).run(&log);
-        // The end of a process says what it has synced.
+        // Closing the log records that everything was synced.
         drop(log);
         let mut files = files(&directory);
         let bytes = files.values_mut().next().unwrap();
-        // Up to the note, and without what fills the last 8 bytes of a write.
+        // Collect the offsets before the closing record, without alignment padding.
         let stamp = record::stamp_of(bytes);
         let mut checked = Vec::new();
         let mut begin = 0;

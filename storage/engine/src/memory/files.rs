@@ -66,7 +66,7 @@ impl Files for DiskFiles {
             );
             file.bytes.extend_from_slice(bytes);
         } else if powered {
-            // The write that found no power may have reached the disk in part.
+            // The write during which power was lost may have partly reached the disk.
             file.bytes
                 .extend_from_slice(bytes.get(..bytes.len() / 2).unwrap_or_default());
         }
@@ -134,8 +134,8 @@ impl Files for DiskFiles {
 }
 
 impl DiskFiles {
-    /// Two steps: with no power for the first nothing is renamed; for the second, the sync of the
-    /// names, it is.
+    /// Takes two steps. If power is lost at the first, nothing is renamed. If it is lost at the
+    /// second, the directory sync, the rename has happened.
     fn rename(&self, from: Aside, to: impl FnOnce(&mut Platter, File)) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
         platter.step(self.boot, DiskStep::Write)?;

@@ -17,7 +17,7 @@ pub(super) struct MemoryPayloads {
     /// The last stamp that a file was given.
     stamps: u64,
     own: BTreeMap<u64, OwnWrites>,
-    /// Syncs leave the payload files out.
+    /// Planted bug: syncs skip the payload files.
     skips_syncs: bool,
 }
 
@@ -32,7 +32,8 @@ struct MemoryPayloadFile {
 }
 
 impl MemoryPayloads {
-    /// With `picks`, the power goes: each unsynced write survives whole, in part or not at all.
+    /// With `picks`, simulates a power loss: each unsynced write survives fully, partly or not at
+    /// all.
     pub(super) fn crash(&mut self, picks: Option<&mut Picks>) {
         let Some(picks) = picks else { return };
         self.files
@@ -72,7 +73,7 @@ impl Disk {
             .collect()
     }
 
-    /// What a power cut would certainly leave of each payload file.
+    /// The bytes of each payload file that would survive a power loss.
     #[must_use]
     pub fn durable_payloads(&self) -> BTreeMap<u64, Vec<u8>> {
         let platter = self.lock();
@@ -107,7 +108,7 @@ impl Disk {
         }
     }
 
-    /// From here on no sync covers the payload files: a bug to be found.
+    /// Plants a bug: syncs no longer cover the payload files.
     pub fn skip_payload_syncs(&self) {
         self.lock().payloads.skips_syncs = true;
     }

@@ -16,16 +16,16 @@ use crate::log_files::LogFiles;
 
 use super::{GROUP, LOG, LogEnds, META, Rocks, malformed, store};
 
-/// Where the files of the log are, in the database's folder.
+/// The folder of the Raft log files, inside the database's folder.
 const FILES: &str = "raft";
 
-/// Number of the log that stands in files.
+/// The meta key for the ID of the Raft log in files.
 const FILES_KEY: &[u8] = b"files";
 
-/// Bytes of log that are carried over at a time.
+/// Bytes of the Raft log that are migrated at a time.
 const CARRIED_BYTES: usize = 1 << 20;
 
-/// Where the log is. Held, its rows are not carried over.
+/// Where the Raft log is stored. Holding `Rows` blocks the migration to files.
 pub(super) enum LogPlace<'a> {
     Files(&'a LogFiles),
     Rows(MutexGuard<'a, LogEnds>),
@@ -47,7 +47,7 @@ impl Rocks {
         self.db.path().join(FILES)
     }
 
-    /// Opens the files if the log stands there, else finds the ends of the rows.
+    /// Opens the Raft log files if the log has been migrated. Otherwise finds its range of rows.
     pub(super) fn open_log(&self) -> Result<(), EngineError> {
         let stamp = self.meta_row(MetaKey::Format)?;
         if stamp.as_deref().is_some_and(is_in_files) {
@@ -60,13 +60,13 @@ impl Rocks {
             assert!(self.files.set(files).is_ok(), "a log is opened once");
             return self.remove_rows();
         }
-        // What a crash has left of files that were not yet the log.
+        // Remove the files of a migration that a crash interrupted.
         LogFiles::remove(&self.log_folder())?;
         self.log.lock().range = self.find_log_range()?;
         Ok(())
     }
 
-    /// Rows that were carried over.
+    /// Deletes the rows that were migrated to files.
     fn remove_rows(&self) -> Result<(), EngineError> {
         if self.find_log_range()?.is_none() {
             return Ok(());
@@ -76,15 +76,15 @@ impl Rocks {
         self.write_log("clean up the Raft log", batch).map(drop)
     }
 
-    /// Writes the format's number, durably: it decides where the log is. The first one that allows
-    /// files carries the log over, as one step.
+    /// Durably writes the format number, which determines where the Raft log is. The first format
+    /// that allows files atomically migrates the log.
     pub(super) fn stamp(&self, format: &[u8]) -> Result<(), EngineError> {
         let ends = self.log.lock();
         let mut batch = WriteBatch::default();
         let family = self.family(META);
         let mut carried = None;
         if self.files.get().is_none() && is_in_files(format) {
-            // Chance, for a `RandomState` is keyed by the operating system's.
+            // A random ID: `RandomState` is seeded by the operating system.
             let number = RandomState::new().hash_one(ends.range);
             carried = Some(self.carry_over(number, ends.range)?);
             batch.put_cf(&family, FILES_KEY, number.to_be_bytes());
@@ -92,7 +92,7 @@ impl Rocks {
         batch.put_cf(&family, meta_key(MetaKey::Format), format);
         let bytes = self.write_log("write the format", batch)?;
         self.sync_rows()?;
-        // A crash before leaves the rows in use, and one from here on the files.
+        // A crash before the sync leaves the rows in use; a crash after it leaves the files in use.
         if let Some(files) = carried {
             assert!(self.files.set(files).is_ok(), "the lock lets nobody else");
         }
@@ -153,7 +153,7 @@ impl Rocks {
             return Ok(());
         }
         let bytes = self.write_log("append to the Raft log", batch)?;
-        // A crash here loses entries that nobody was told of.
+        // A crash here loses only unacknowledged entries.
         let begin = ends.range.map_or(first, |(begin, _)| begin);
         ends.range = Some((begin, end - 1));
         drop(ends);
@@ -212,10 +212,11 @@ impl Rocks {
             .range
             .and_then(|(first, last)| (last > upto).then(|| (first.max(end), last)));
         drop(ends);
-        // Files go at once and for good: the mark must not be lost once its entries are.
+        // Files are deleted immediately, so the purge mark must be durable first.
         self.sync_rows()?;
-        // Whole files of dead entries. Losing this costs space only. Unlike all other ranges this
-        // one has its end in it: a file may end with the first entry that stays.
+        // Delete the files that hold only purged entries; skipping this would only waste space.
+        // Unlike the other ranges, this one includes its end, and a file may end with the first
+        // retained entry.
         self.db
             .delete_file_in_range_cf(&family, log_key(0), log_key(upto))
             .map_err(|source| store("purge the Raft log", source))

@@ -7,18 +7,18 @@ use crate::limits::{TABLE_BYTES_LIMIT, TABLES_LIMIT};
 
 use super::store;
 
-/// More files or bytes than there will be.
+/// A threshold that is never reached.
 const NEVER: i32 = i32::MAX;
 
 pub(super) fn database() -> Result<Options, EngineError> {
-    // With it each start, and each flush, takes room for a full table from the disk at once. The
-    // crate has no method for it.
+    // With `fallocate`, each start and flush immediately reserves disk space for a full memtable.
+    // The crate has no setter for this option.
     let options = Options::default().get_options_from_string("allow_fallocate=false");
     let mut options = options.map_err(|source| store("open", source))?;
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    // A file that ends within a record is an ordinary crash, and other torn ends are cut before.
-    // Damage before it is refused: the default mode would silently drop every acknowledged entry
+    // A truncated last record is an ordinary crash, and other torn tails are cut before opening.
+    // Earlier damage is an error: the default mode would silently drop every acknowledged entry
     // after it.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_track_and_verify_wals_in_manifest(true);
@@ -29,7 +29,7 @@ pub(super) fn database() -> Result<Options, EngineError> {
     options.set_max_background_jobs(2);
     options.set_keep_log_file_num(4);
     options.set_max_open_files(256);
-    // Calls wait for none of its threads, so these yield to the one that serves them.
+    // Calls never wait for `RocksDB`'s background threads, so lower their priority.
     let mut env = Env::new().map_err(|source| store("open", source))?;
     env.lower_thread_pool_cpu_priority();
     env.lower_high_priority_thread_pool_cpu_priority();
@@ -38,9 +38,9 @@ pub(super) fn database() -> Result<Options, EngineError> {
     Ok(options)
 }
 
-/// `RocksDB` may hold up writes and refuse flushes while compactions lag. Both would strike the
-/// thread that consensus runs on, so here nothing waits for a compaction: more files make reads
-/// slower, and the state is read at a start alone.
+/// `RocksDB` can stall writes and reject flushes while compactions lag. Both would block the
+/// consensus thread, so these options never wait for a compaction. More files only make reads
+/// slower, and the state is mainly read at startup.
 pub(super) fn family() -> Options {
     let mut options = Options::default();
     options.set_write_buffer_size(TABLE_BYTES_LIMIT);

@@ -23,7 +23,7 @@ const BYTES_MAX: usize = 1 << 20;
 pub(super) struct PendingRows {
     /// `None` deletes the row.
     rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Of the newest entry. `None` if nothing is pending.
+    /// The mark of the newest entry. `None` if nothing is pending.
     mark: Option<Vec<u8>>,
     bytes: usize,
 }

@@ -15,7 +15,7 @@ use crate::error::EngineError;
 use super::pending::PendingRows;
 use super::{MARK, ROW, Rocks, STATE, io_error, mark_value, options, read_mark, row_key, store};
 
-/// The state of one moment.
+/// A point-in-time view of the state.
 pub(super) struct Frozen<'a> {
     snapshot: SnapshotWithThreadMode<'a, DB>,
     family: Arc<BoundColumnFamily<'a>>,
@@ -48,11 +48,11 @@ impl StateView for Frozen<'_> {
         let mut from = Vec::new();
         row_key(&mut from, after.unwrap_or_default());
         if after.is_some() {
-            // The next key that there can be.
+            // The smallest key above `after`.
             from.push(0);
         }
         let mut options = ReadOptions::default();
-        // What is read once for a peer should not push out what is read again.
+        // A one-time scan must not evict hot data from the block cache.
         options.fill_cache(false);
         let mode = IteratorMode::From(&from, Direction::Forward);
         let (mut rows, mut bytes) = (Vec::new(), 0);
@@ -69,7 +69,7 @@ impl StateView for Frozen<'_> {
     }
 }
 
-/// A whole state that waits in a file beside the tables.
+/// A complete state that is staged in an SST file.
 #[derive(Debug, Default)]
 pub(super) struct StagedFile {
     tickets: u64,
@@ -82,7 +82,7 @@ impl Rocks {
         self.db.path().join("state.staged")
     }
 
-    /// What a crash has left of one.
+    /// Deletes the staged file, if there is one.
     pub(super) fn remove_staged(&self) -> Result<(), EngineError> {
         let path = self.staged_file();
         match fs::remove_file(&path) {
@@ -105,7 +105,7 @@ impl Rocks {
         let options = options::family();
         let mut file = SstFileWriter::create(&options);
         file.open(self.staged_file()).map_err(failed)?;
-        // It takes out what is there before, and nothing of this file.
+        // This deletes the previous state's rows, but none of the rows in this file.
         file.delete_range([MARK], [ROW + 1]).map_err(failed)?;
         file.put([MARK], mark_value(index, mark)).map_err(failed)?;
         let mut key = Vec::new();
@@ -124,7 +124,7 @@ impl Rocks {
         if staged.tickets != ticket {
             return Err(EngineError::Superseded);
         }
-        // Else the next step would flush the old state by itself, and perhaps ahead of its frames.
+        // Otherwise ingestion would flush the old state itself, possibly ahead of its frames.
         self.flush_all()?;
         let mut moved = IngestExternalFileOptions::default();
         moved.set_move_files(true);
@@ -132,7 +132,7 @@ impl Rocks {
         self.db
             .ingest_external_file_cf_opts(&self.family(STATE), &moved, vec![self.staged_file()])
             .map_err(|source| store("replace the state", source))?;
-        // A crash before leaves the old state and the old log.
+        // A crash before the ingestion leaves the old state and the old Raft log.
         gate.applied = Some(staged.index);
         gate.pending = PendingRows::default();
         drop(gate);

@@ -29,7 +29,7 @@ fn append(rocks: &Rocks, entries: RangeInclusive<u64>, bytes: usize) {
     rocks.append_log(first, &entries).unwrap();
 }
 
-/// No sector of it is all zeros.
+/// An entry in which no sector is all zeros.
 fn entry(index: u64, bytes: usize) -> Bytes {
     index.to_be_bytes().repeat(bytes.div_ceil(8)).into()
 }
@@ -39,7 +39,7 @@ fn held(rocks: &Rocks) -> Vec<u64> {
     rows.into_iter().map(|(index, _)| index).collect()
 }
 
-/// A table file ends with each entry in turn, and the purge ends before it, at it and behind it.
+/// A table file ends with entry 4, and the purge ends before, at and after that entry.
 #[test]
 fn a_purge_takes_no_entry_that_is_to_stay() {
     for upto in 3..=5 {
@@ -47,7 +47,7 @@ fn a_purge_takes_no_entry_that_is_to_stay() {
         let rocks = open(&directory);
         append(&rocks, 1..=4, 8);
         rocks.flush().unwrap();
-        // Only files that a compaction has made are taken whole.
+        // Only files that a compaction has produced are deleted whole.
         rocks
             .db
             .compact_range_cf(&rocks.family(LOG), None::<&[u8]>, None::<&[u8]>);
@@ -62,7 +62,7 @@ fn a_purge_takes_no_entry_that_is_to_stay() {
     }
 }
 
-/// By the format that allows it, as one step: with what each key has, and the entries that stay.
+/// Writing the format that allows files atomically migrates all meta values and unpurged entries.
 #[test]
 fn a_log_in_rows_is_carried_over_into_files() {
     let format = |format: u32| format.to_be_bytes();
@@ -78,7 +78,7 @@ fn a_log_in_rows_is_carried_over_into_files() {
         rocks
             .put_meta(MetaKey::Format, &format(LOG_IN_FILES - 1))
             .unwrap();
-        // What a crash has left of a carrying that did not come to its end.
+        // Simulate the remains of an interrupted migration.
         fs::create_dir(&files).unwrap();
         drop(rocks);
         let rocks = open(&directory);
@@ -101,7 +101,7 @@ fn a_log_in_rows_is_carried_over_into_files() {
         assert_eq!(stamp.as_deref(), Some(&format(LOG_IN_FILES)[..]));
         let rows = rocks.read_rows(0..u64::MAX, usize::MAX).unwrap();
         assert_eq!(rows, []);
-        // The next format changes nothing about it.
+        // Writing the format again does not repeat the migration.
         append(&rocks, last + 1..=last + 1, 8);
         rocks
             .put_meta(MetaKey::Format, &format(LOG_IN_FILES))
@@ -181,7 +181,7 @@ fn a_start_takes_little_room() {
     assert!(taken.sum::<u64>() < 1 << 20);
 }
 
-/// A view stays as it was while the state goes on and is replaced.
+/// A view is unaffected by later writes, and by replacing the state.
 #[test]
 fn a_view_is_of_one_moment() {
     let directory = tempfile::tempdir().unwrap();
@@ -205,7 +205,7 @@ fn a_view_is_of_one_moment() {
     assert_eq!(view.applied(), Some(&applied(1, b"m")));
     let all = [row(b"", b"0"), row(b"a", b"1"), row(b"b", b"2")];
     assert_eq!(view.rows(None, usize::MAX).unwrap(), all);
-    // In pieces, each at least one row.
+    // Paging returns at least one row at a time.
     for at in 0..3_usize {
         let after = at.checked_sub(1).map(|before| all[before].0.as_slice());
         assert_eq!(view.rows(after, 1).unwrap(), all[at..=at]);
@@ -230,7 +230,7 @@ fn a_staged_state_that_another_has_followed_is_not_taken() {
     assert_eq!(rocks.applied().unwrap(), None);
     rocks.adopt_state(second).unwrap();
     assert_eq!(rocks.applied().unwrap().unwrap().index, 2);
-    // One that no one has taken is gone with the process.
+    // A staged state that was never adopted is removed at the next start.
     rocks.stage_state(3, b"", &mut |_| Ok(())).unwrap();
     let staged = rocks.db.path().join("state.staged");
     assert!(staged.exists());
@@ -239,18 +239,18 @@ fn a_staged_state_that_another_has_followed_is_not_taken() {
     assert!(!staged.exists());
 }
 
-/// A directory whose log has three parts, as a power cut finds them.
+/// A database directory as a power loss finds it, with synced and unsynced writes in its log.
 struct Cut {
     directory: TempDir,
     log: PathBuf,
     /// The newest log file.
     bytes: Vec<u8>,
-    /// How much of it a sync has covered.
+    /// The length of its synced part.
     synced: usize,
 }
 
 impl Cut {
-    /// Entries of these lengths: synced ones, and those of writes that no sync has covered.
+    /// Writes synced entries, then unsynced entries, with these lengths.
     fn new(synced: &[usize], unsynced: &[usize]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let rocks = open(&directory);
@@ -266,7 +266,7 @@ impl Cut {
         let log = newest_log(rocks.db.path());
         let length = fs::read(&log).unwrap().len();
         write(unsynced);
-        // To the file, and not to the disk: where a crash can fall.
+        // Write to the file without a sync, so that a crash can tear it.
         rocks.db.flush_wal(false).unwrap();
         let bytes = fs::read(&log).unwrap();
         Self {
@@ -278,7 +278,7 @@ impl Cut {
         .copied(rocks)
     }
 
-    /// What an orderly end would write is not of it.
+    /// Copies the directory before closing the database, to omit what a graceful close writes.
     fn copied(mut self, rocks: Rocks) -> Self {
         let copy = tempfile::tempdir().unwrap();
         let to = paths(copy.path()).database;
@@ -293,7 +293,7 @@ impl Cut {
         self
     }
 
-    /// What a start finds if the file has these bytes.
+    /// Opens a copy in which the log file has these bytes, and returns the indexes of its entries.
     fn start(&self, bytes: &[u8]) -> Result<Vec<u64>, EngineError> {
         let copy = tempfile::tempdir().unwrap();
         let from = paths(self.directory.path()).database;
@@ -307,7 +307,7 @@ impl Cut {
         log.write_all(bytes).unwrap();
         let rocks = Rocks::open(&paths(copy.path()))?;
         let held = held(&rocks);
-        // It goes on, and what it writes then is there the next time.
+        // The log accepts new entries, which survive the next restart.
         let next = held.len() as u64 + 1;
         append(&rocks, next..=next, 8);
         rocks.sync().unwrap();
@@ -324,8 +324,8 @@ fn newest_log(database: &Path) -> PathBuf {
     logs.max().unwrap()
 }
 
-/// Each page of what no sync covered is there or not, and the file may be shorter: nothing that was
-/// synced is lost, no entry stands behind one that is missing, and the node starts.
+/// Each unsynced page may be lost, and the file may be shorter. No synced entry is lost, no entry
+/// follows a missing one, and the node starts.
 #[test]
 fn a_power_cut_leaves_what_was_synced_and_no_hole() {
     let (small, block, several) = (80, BLOCK, 5 * BLOCK / 2);
@@ -334,7 +334,7 @@ fn a_power_cut_leaves_what_was_synced_and_no_hole() {
         &[small, several, small],
         &[block - 90, 7, small, 3 * SECTOR, block],
     ] {
-        // Its end is at another place of a page each time.
+        // The synced part ends at a different page offset each time.
         for synced in [&[700, 20][..], &[], &[3 * BLOCK + 1]] {
             let cut = Cut::new(synced, unsynced);
             let first = cut.synced.next_multiple_of(SECTOR);
@@ -367,8 +367,8 @@ fn a_power_cut_leaves_what_was_synced_and_no_hole() {
     }
 }
 
-/// Zeros in what a sync covered are no torn end, however near to the end they are, if anything that
-/// was written later says so.
+/// Zeros in synced data are not a torn tail, however near the end, if a later write shows that the
+/// data was synced.
 #[test]
 fn damage_before_a_sync_is_refused_and_left_as_it_is() {
     let directory = tempfile::tempdir().unwrap();
@@ -392,7 +392,7 @@ fn damage_before_a_sync_is_refused_and_left_as_it_is() {
         let refused = cut.start(&bytes).unwrap_err();
         assert!(matches!(refused, EngineError::LogDamaged { .. }), "{begin}");
     }
-    // Nor is a turned bit, even in the last record.
+    // A flipped bit is not a torn tail either, even in the last record.
     let mut bytes = cut.bytes.clone();
     let last = bytes.len() - 100;
     bytes[last] ^= 1;

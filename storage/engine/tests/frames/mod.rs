@@ -51,7 +51,7 @@ impl Frames {
         (0..self.0.len()).map(|frame| self.get(frame))
     }
 
-    /// The first so many frames as a book holds them.
+    /// The segments that contain the first `count` frames.
     pub(crate) fn book(&self, count: usize) -> BTreeMap<u64, Vec<u8>> {
         let mut book: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
         for frame in self.0.iter().take(count) {
@@ -61,7 +61,7 @@ impl Frames {
         book
     }
 
-    /// The place behind the first so many frames.
+    /// The chain position after the first `count` frames.
     pub(crate) fn place(&self, count: usize) -> ChainPlace {
         let last = &self.0[count - 1];
         let header = next_frame(&last.bytes).unwrap().unwrap().header;
@@ -73,7 +73,7 @@ impl Frames {
         }
     }
 
-    /// The head behind the first so many frames.
+    /// The head after the first `count` frames.
     pub(crate) fn head(&self, count: usize) -> HeadPlace {
         let last = &self.0[count - 1];
         HeadPlace {

@@ -1,11 +1,11 @@
-//! The machine stops at every single step of a snapshot's arrival and of the filling behind it.
+//! Crashes at every step of installing a snapshot and backfilling the audit log.
 
 use tollbook_storage::{Crash, Disk, Engine, HeadPlace, Memory, TakeError};
 
 use super::super::frames::Frames;
 use super::{HEAD, book, bring_head, fill_all, frames};
 
-/// An old node with a part of the first segment, and an empty one.
+/// How many frames the node has before the snapshot.
 const BEFORE: [usize; 3] = [0, 2, 6];
 
 fn old_node(frames: &Frames, count: usize) -> Disk {
@@ -19,7 +19,7 @@ fn old_node(frames: &Frames, count: usize) -> Disk {
     disk
 }
 
-/// Takes the snapshot, then goes on where the old log would have ended, then fills.
+/// Installs the snapshot, appends the frames after its head, then fills the gaps.
 fn arrive(engine: &Memory, frames: &Frames) -> Result<(), TakeError> {
     if engine.applied()?.unwrap().index < HEAD as u64 {
         bring_head(engine, frames)?;
@@ -34,7 +34,7 @@ fn arrive(engine: &Memory, frames: &Frames) -> Result<(), TakeError> {
     Ok(())
 }
 
-/// What a start does before anything else.
+/// Adopts or discards the staged segment, as startup does.
 fn settle(engine: &Memory, frames: &Frames) -> Result<(), TakeError> {
     if engine.applied()?.unwrap().index == HEAD as u64 {
         engine.adopt_head()?;
@@ -50,7 +50,7 @@ fn holds(engine: &Memory, head: HeadPlace) -> bool {
     engine.read_segment(head.segment, at, 32).unwrap() == head.hash
 }
 
-/// Every segment is ours or theirs, from its beginning on, in whole frames.
+/// Checks that each segment is the newest, unchanged or complete, and a prefix of the cluster's.
 fn check(engine: &Memory, frames: &Frames, before: usize) {
     let whole = frames.book(12);
     let ours = frames.book(before);
@@ -92,7 +92,7 @@ fn a_power_loss_at_any_step_leaves_all_or_nothing_of_each_segment() {
     }
 }
 
-/// A second snapshot comes before the holes of the first are filled.
+/// Further snapshots arrive before the gaps of the first are filled.
 #[test]
 fn holes_of_several_snapshots_are_filled_one_after_another() {
     let frames = Frames::with_cuts(40, 300, &[3, 4, 8, 15, 17, 22, 30]);

@@ -1,4 +1,4 @@
-//! A book that begins with a snapshot's head, and how the rest comes into it.
+//! Tests an audit log that starts at a snapshot's head, and how its gaps are filled.
 
 mod crashes;
 
@@ -16,7 +16,7 @@ fn frames() -> Frames {
     Frames::with_cuts(12, 300, &[3, 4, 8])
 }
 
-/// Frames of the head's state.
+/// The number of frames in the snapshot's state.
 const HEAD: usize = 10;
 
 fn book<E: Engine>(engine: &E) -> BTreeMap<u64, Vec<u8>> {
@@ -26,7 +26,7 @@ fn book<E: Engine>(engine: &E) -> BTreeMap<u64, Vec<u8>> {
         .collect()
 }
 
-/// In chunks that end where no frame does.
+/// Transfers a segment in chunks that do not align with frames.
 fn bring<E: Engine>(engine: &E, mut incoming: Incoming, bytes: &[u8]) -> Result<(), TakeError> {
     for chunk in bytes.chunks(129) {
         engine.take_in(&mut incoming, chunk)?;
@@ -49,7 +49,7 @@ fn newest_hole<E: Engine>(engine: &E) -> Option<Missing> {
     engine.missing().last().copied()
 }
 
-/// What a peer holds below a hole.
+/// A peer's segment just below the end of a gap.
 fn segment_below<'a>(whole: &'a BTreeMap<u64, Vec<u8>>, hole: &Missing) -> (u64, &'a [u8]) {
     let below = whole.range(..hole.until.records);
     let (segment, bytes) = below.last().unwrap();
@@ -71,7 +71,7 @@ pub(crate) fn a_head_behind_the_book_leaves_a_hole<M: Machine>(machine: &M) {
     engine.append_frame(frames.get(0)).unwrap();
     assert_eq!(engine.missing(), []);
     bring_head(&engine, &frames).unwrap();
-    // Nothing is changed before the state is.
+    // The audit log does not change until the staged segment is adopted.
     assert_eq!(engine.segment_tail().unwrap().frame_no, 0);
     assert_eq!(engine.staged_head().unwrap(), Some(frames.head(HEAD)));
     drop(engine);
@@ -144,7 +144,7 @@ pub(crate) fn a_head_that_the_book_holds_already_changes_nothing<M: Machine>(mac
     assert_eq!(engine.append_frame(frames.get(11)).unwrap(), Wrote::Written);
 }
 
-/// What a peer sends that lies, is damaged, or holds another book.
+/// Invalid copies of segment 4 that a peer could send, each with its expected error.
 fn lies(frames: &Frames) -> Vec<(Vec<u8>, FrameMisfit)> {
     let segment = frames.book(12)[&4].clone();
     let length = frames.get(4).bytes.len();
@@ -155,7 +155,7 @@ fn lies(frames: &Frames) -> Vec<(Vec<u8>, FrameMisfit)> {
     no_frame[length] ^= 1;
     let other_log = Frames::with_cuts(12, 301, &[3, 4, 8]).book(12)[&4].clone();
     let mut remade = segment.clone();
-    // A frame whose own hash fits, with another record in it.
+    // A frame with a changed record and a recomputed hash.
     remade[length + 200] ^= 1;
     let hashed = 2 * length - 32;
     let hash = blake3_of(&remade[length..hashed]);
@@ -179,7 +179,7 @@ fn lies(frames: &Frames) -> Vec<(Vec<u8>, FrameMisfit)> {
         ),
         ([frame(4), frame(4)].concat(), FrameMisfit::Order),
         (frames.book(12)[&0].clone(), FrameMisfit::Order),
-        // Two segments as one: a whole chain, cut in another place.
+        // A valid chain that starts one frame too late.
         (segment[length..].to_vec(), FrameMisfit::Order),
         (other_log, FrameMisfit::OtherLog),
     ]

@@ -1,4 +1,4 @@
-//! What a start need not look into: a year's segments are many.
+//! Tests the saved segment order, which saves startup from checking every old segment.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -9,7 +9,7 @@ use crate::Machine as _;
 use crate::frames::Frames;
 use crate::rocks::Real;
 
-/// More than are looked into at each start.
+/// More segments than startup always checks.
 const SEGMENTS: usize = 1_100;
 
 /// Segments of one frame each.
@@ -18,7 +18,7 @@ fn many() -> (Real, Frames) {
     let (real, frames) = (Real::default(), Frames::with_cuts(SEGMENTS, 10, &cuts));
     let folder = real.paths().segments;
     fs::create_dir_all(&folder).unwrap();
-    // All but the last, which is written as a node does it.
+    // Write all but the last directly. The last is appended through the engine.
     for (segment, bytes) in frames.book(SEGMENTS - 1) {
         let mut file = File::create(folder.join(format!("{segment:020}.tbs"))).unwrap();
         file.write_all(&bytes).unwrap();
@@ -36,7 +36,7 @@ fn a_start_looks_only_into_new_segments_and_misses_those_that_are_gone() {
     let rows = fs::read(&order).unwrap().len() / 24;
     assert_eq!(rows, SEGMENTS - 1, "one for each but the first");
 
-    // Whoever looked would find no segment in this.
+    // Damage an old segment's header, which startup would notice if it checked.
     real.damage(5, 0);
     let engine = real.open();
     assert_eq!(engine.segments().len(), SEGMENTS);

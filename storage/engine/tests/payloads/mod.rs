@@ -53,7 +53,7 @@ pub(crate) fn only_changes_by_others_are_reported<M: Machine>(machine: &M) {
     }
     machine.lose_payloads(1);
     assert_eq!(store.changed(&mut stamps).unwrap(), [1]);
-    // The open file, between two writes.
+    // Delete the open file between two writes.
     store.write(3, 3, b"y").unwrap();
     machine.lose_payloads(3);
     store.write(3, 4, b"z").unwrap();
