@@ -1,4 +1,4 @@
-//! `policy eval`: one verdict a call.
+//! Tests of `policy eval`, which prints one decision per call.
 
 use std::fs;
 use std::io::Write as _;
@@ -54,7 +54,7 @@ fn counters_start_at_zero_and_add_up_over_the_lines_of_one_run() {
     let policy = refunds(&space);
     let calls = space.path().join("calls.jsonl");
     let call = r#"{"tool":"refund","arguments":{"amount":1}}"#;
-    // A denied call charges nothing, a blank line is no call, the last needs no line feed.
+    // A denied call charges nothing, blank lines are skipped, and the final line feed is optional.
     let dear = r#"{"tool":"refund","arguments":{"amount":101}}"#;
     fs::write(&calls, format!("{call}\n{dear}\n\n{call}\n{call}")).unwrap();
     let calls = calls.to_str().unwrap();
@@ -142,7 +142,7 @@ fn a_bad_policy_judges_nothing() {
     );
 }
 
-/// Evaluates `call` ten thousand times into a pipe that nobody reads.
+/// Evaluates `call` ten thousand times, with stdout on a closed pipe.
 pub(crate) fn evaluated_for_nobody(policy: &str, call: &str) -> Output {
     let mut child = tollbook()
         .args([
@@ -155,7 +155,7 @@ pub(crate) fn evaluated_for_nobody(policy: &str, call: &str) -> Output {
         .unwrap();
     drop(child.stdout.take());
     let mut input = child.stdin.take().unwrap();
-    // The program ends at its first line; what is left has no reader.
+    // The command exits when it writes its first line, so this write may fail.
     drop(input.write_all(format!("{call}\n").repeat(10_000).as_bytes()));
     drop(input);
     child.wait_with_output().unwrap()

@@ -1,5 +1,5 @@
-//! The commands that need no node, as a person runs them: the real program, its output and what it
-//! exits with.
+//! Tests of the commands that need no node. They run the real binary and check its output and exit
+//! code.
 #![expect(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -46,7 +46,7 @@ fn run_with(arguments: &[&str], input: &[u8]) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // A program that does not want all of it is no failure of the test.
+    // The command may exit without reading all of the input.
     drop(child.stdin.take().unwrap().write_all(input));
     child.wait_with_output().unwrap()
 }
@@ -448,7 +448,7 @@ fn a_node_that_does_not_run_is_never_sent_the_token() {
         assert!(said.starts_with("error[TB-CLIENT-NOT-RUNNING]"), "{said}");
     };
     refused();
-    // It was killed, and another program has got its port since.
+    // Simulate a node that was killed, and whose port another process now uses.
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut gone = tollbook()
         .arg("version")

@@ -1,4 +1,4 @@
-//! Every message in its place: the whole of what a person reads.
+//! Golden tests of the complete output of `policy check`, for every diagnostic.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,8 +8,8 @@ use tollbook_policy::codes;
 
 use super::{check, folder, same, text};
 
-/// The codes of errors that no file of a tree can show: each needs a policy of its own size, which
-/// the crate's tests and `hostile.rs` make.
+/// Error codes without a golden file, because each needs a very large policy. The policy crate's
+/// tests and `hostile.rs` generate those.
 const LARGE: [&str; 6] = [
     "TB-POL-002",
     "TB-POL-004",
@@ -19,8 +19,8 @@ const LARGE: [&str; 6] = [
     "TB-POL-099",
 ];
 
-/// Checks each `NAME.json` of a folder against `NAME.txt` in the other; gives their number and all
-/// codes that were printed.
+/// Compares the output for each `NAME.json` in `policies` with `NAME.txt` in `texts`. Returns the
+/// number of policies and all codes that were printed.
 fn golden(policies: &Path, texts: &Path) -> (usize, BTreeSet<String>) {
     let (mut count, mut found) = (0, BTreeSet::new());
     let mut names: Vec<String> = fs::read_dir(policies)
@@ -55,7 +55,7 @@ fn every_error_is_printed_with_its_place_line_and_help() {
     found.extend(golden(&lint, &lint).1);
     found.extend(LARGE.map(str::to_owned));
     found.insert("TB-POL-199".to_owned());
-    // It takes several policies.
+    // This code needs several policies.
     found.insert("TB-POL-121".to_owned());
     let all: BTreeSet<String> = codes().iter().map(|(code, _)| (*code).to_owned()).collect();
     assert_eq!(found, all);
@@ -89,7 +89,7 @@ fn each_warning_is_printed_and_none_of_them_refuses() {
     }
 }
 
-/// What `docs/reference/errors.md` says of codes is what the program says of them.
+/// `docs/reference/errors.md` describes each code exactly as the binary does.
 #[test]
 fn the_documentation_lists_every_code() {
     let page = fs::read_to_string(folder("../../docs/reference/errors.md")).unwrap();

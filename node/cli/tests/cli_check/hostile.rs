@@ -1,4 +1,4 @@
-//! Files that are made to hurt: each is refused with a place, in bounded time and memory.
+//! Hostile policy files. Each must be rejected with a location, in bounded time and memory.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -11,12 +11,12 @@ use tollbook_policy::limits;
 
 use super::text;
 
-/// Far more than any of them takes; a program that hangs is ended by `timeout`.
+/// The time limit, enforced by `timeout`. Far more than any case needs.
 const SECONDS: &str = "20";
-/// Of address space: the largest file here has 100 MB, and is never held whole.
+/// The address space limit. The largest file here is 100 MB and is never loaded whole.
 const KIBIBYTES: u64 = 1 << 20;
 
-/// Runs `policy check` under both bounds; gives what it exits with and prints.
+/// Runs `policy check` under both limits. Returns the exit code and stdout.
 fn bounded(file: &Path) -> (i32, String) {
     let script = format!("ulimit -v {KIBIBYTES}; exec timeout {SECONDS} \"$@\"");
     let output = Command::new("sh")
@@ -30,7 +30,7 @@ fn bounded(file: &Path) -> (i32, String) {
     (output.status.code().unwrap(), text(&output.stdout))
 }
 
-/// The file is refused by one code, with a place, and little is printed.
+/// Asserts that the file is rejected with `code` and a location, and that the output is short.
 fn refused(content: &dyn Fn(&mut dyn std::io::Write), code: &str, says: &str) -> String {
     let space = TempDir::new().unwrap();
     let path = space.path().join("p.json");
@@ -99,8 +99,7 @@ fn a_million_rules_are_not_read() {
     );
 }
 
-/// As many rules as the bytes of a policy hold: the limit on rules or on values speaks, or the
-/// bytes do.
+/// The rule limit is reported, unless that many rules already exceed the size limit.
 #[test]
 fn more_rules_than_a_policy_may_have_are_refused() {
     let rule = r#"{"conditions":[{"path":"args","op":"exists"}]},"#;
@@ -206,7 +205,7 @@ fn patterns_that_are_long_or_multiply_are_refused() {
         let condition = format!(r#"{{"path":"args.a","op":"regex","value":"{pattern}"}}"#);
         refused(&|file| with_condition(file, &condition), code, says);
     }
-    // Each within its limit, all together beyond theirs.
+    // Each pattern is within its limit, but together they exceed the combined limit.
     let many: Vec<String> = (0..400)
         .map(|index| format!(r#"{{"path":"args.a","op":"regex","value":"\\pL{{40}}{index}"}}"#))
         .collect();
@@ -263,7 +262,7 @@ fn errors_and_warnings_beyond_their_number_are_counted_out() {
     )
     .unwrap();
     let (exit, printed) = bounded(&path);
-    // However many they are, warnings do not refuse.
+    // Warnings never fail the check, however many there are.
     assert_eq!(exit, 0, "{printed}");
     assert!(printed.contains("warning[TB-POL-199]"), "{printed}");
     assert_eq!(printed.matches("warning[").count(), limits::FINDINGS + 1);
@@ -274,7 +273,7 @@ fn what_is_no_file_of_text_is_named() {
     let space = TempDir::new().unwrap();
     let (exit, printed) = bounded(space.path());
     assert_eq!((exit, printed), (1, String::new()));
-    // Cut within a character, the limit is still what speaks.
+    // The size limit is reported even if it cuts the input in the middle of a character.
     let path = space.path().join("p.json");
     for before in 0..4 {
         let text = format!("{}{}", " ".repeat(before), "€".repeat(limits::POLICY_BYTES));
@@ -294,7 +293,7 @@ fn on(path: &str, operator: &str, value: &str) -> String {
     format!(r#"{{"path":"args.{path}","op":"{operator}","value":{value}}}"#)
 }
 
-/// What is warned of is looked for within bounds: without them, each of these takes from half a
+/// The search for warnings is bounded. Without the bounds, each of these policies takes from half a
 /// minute to hours.
 #[test]
 fn policies_that_are_slow_to_try_are_checked_at_once() {

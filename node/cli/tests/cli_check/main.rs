@@ -1,5 +1,5 @@
-//! `tollbook policy check` as people and machines see it: golden files of all that it prints, and
-//! files that are made to hurt it.
+//! Tests of `tollbook policy check`: golden files for its text and machine-readable output, and
+//! hostile input.
 #![expect(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -15,7 +15,7 @@ mod sarif;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-/// The program, for a folder that the files are named from.
+/// Runs `policy check` with `folder` as the working directory.
 fn check(folder: &Path, arguments: &[&str]) -> Output {
     Command::new(binary::path())
         .args(["policy", "check"])
@@ -34,7 +34,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-/// Compares with a golden file, or writes it when `TOLLBOOK_BLESS` is set: to be read then.
+/// Compares with a golden file. With `TOLLBOOK_BLESS` set, rewrites the file; review the diff.
 fn same(golden: &Path, found: &str) {
     if std::env::var_os("TOLLBOOK_BLESS").is_some() {
         std::fs::write(golden, found).unwrap();

@@ -1,4 +1,4 @@
-//! What machines read.
+//! Machine-readable output: JSON and SARIF.
 
 use serde_json::Value;
 
@@ -38,7 +38,7 @@ fn json_has_the_whole_place_of_a_finding() {
             "severity"
         ]
     );
-    // The pattern is `é"\\(?=a)`: its `(?=` stands behind two escapes of JSON.
+    // The pattern is `é"\\(?=a)`, so two JSON escapes precede its `(?=`.
     let source = std::fs::read_to_string(folder.join("pattern_after_escapes.json")).unwrap();
     let line = source.lines().nth(number(&finding["line"]) - 1);
     let place = |name: &str| number(&finding[name]) - 1;
@@ -51,7 +51,7 @@ fn json_has_the_whole_place_of_a_finding() {
     assert_eq!(finding["line"], finding["end_line"]);
 }
 
-/// The log was held to the published schema of SARIF 2.1.0 once; this keeps its shape.
+/// The golden file was validated against the SARIF 2.1.0 schema. This test keeps the output equal.
 #[test]
 fn sarif_is_printed_as_it_was_validated() {
     let folder = folder("tests/cli/check");

@@ -1,4 +1,4 @@
-//! The endpoints for all servers of a grant, at real nodes.
+//! Tests of the endpoints that combine all of a grant's servers, on real nodes.
 
 mod grants;
 mod lists;

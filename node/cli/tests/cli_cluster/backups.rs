@@ -1,4 +1,4 @@
-//! Backups, what is restored from them, and a node that goes on alone.
+//! Backup, restore, and recovery from a single surviving node.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,7 +18,7 @@ use tollbook_state::codec::{encode_row_count, encode_rows};
 use crate::node::{Node, policy, text, tollbook};
 use crate::prune::joined;
 
-/// A node with one server, policy and live grant, and a revoked one.
+/// A node with one server, one policy, an active grant and a revoked grant.
 pub(crate) fn furnished() -> Node {
     let node = Node::start();
     node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
@@ -49,7 +49,7 @@ fn restore(backup: &Path, to: &Path, rest: &[&str]) -> Output {
     on_backup("restore", backup, &[&to[..], &any, rest].concat())
 }
 
-/// It failed with this exit code and error code.
+/// Asserts that the command failed with this exit code and error code.
 #[track_caller]
 pub(crate) fn refused(output: &Output, exit: i32, code: &str) {
     let said = text(&output.stderr);
@@ -73,13 +73,13 @@ fn a_backup_of_a_running_node_verifies_and_nothing_else_is_overwritten() {
         refused(&made, 2, "TB-DIR-NOT-EMPTY");
     }
     assert!(on_backup("verify", &backup, &[]).status.success());
-    // The same book as the node's, as far as it goes, and no key in all of it.
+    // The backup's audit log is a prefix of the node's, and the backup has no keys.
     let book = |dir: &Path| fs::read(dir.join("log/seg/00000000000000000000.tbs")).unwrap();
     assert!(book(&node.dir).starts_with(&book(&backup)));
     assert!(!backup.join("keys").exists());
 }
 
-/// Begins another segment.
+/// Adds and removes a member, which starts a new segment.
 fn change_members(node: &Node, name: &str) {
     joined(node, name);
     node.json(&["cluster", "remove", name]);
@@ -112,7 +112,7 @@ fn an_earlier_backup_is_brought_up_to_date_and_usable_at_each_step() {
         (&json!(2), &Value::Null)
     );
 
-    // As it is when the state was not written any more.
+    // Simulate an update that was interrupted before it wrote the state.
     fs::write(backup.join("state"), state).unwrap();
     let cut_off = on_backup("verify", &backup, &["--output", "json"]);
     let cut_off: Value = serde_json::from_slice(&cut_off.stdout).unwrap();
@@ -122,7 +122,7 @@ fn an_earlier_backup_is_brought_up_to_date_and_usable_at_each_step() {
             .to_string()
             .contains("newer than its state")
     );
-    // As it is when it was the first one, and cut off.
+    // Simulate a first backup that was interrupted.
     fs::remove_file(backup.join("state")).unwrap();
     assert_eq!(
         node.json(&["backup", "create", backup.to_str().unwrap()])["servers"],
@@ -130,13 +130,13 @@ fn an_earlier_backup_is_brought_up_to_date_and_usable_at_each_step() {
     );
     assert!(on_backup("verify", &backup, &[]).status.success());
 
-    // A state that is not the one of before and what the book tells since.
+    // An update detects a previous state that does not match the audit log.
     forge_token(&backup);
     let forged = node.run(&["backup", "create", backup.to_str().unwrap()]);
     refused(&forged, 3, "TB-BACKUP-TAMPERED");
 }
 
-/// Puts another token into the grant `live` of a backup's state.
+/// Changes the token hash of the grant `live` in a backup's state.
 pub(crate) fn forge_token(backup: &Path) {
     let state = read_state(backup).unwrap().state;
     let live = state.grant_by_label("live").unwrap().token;
@@ -149,7 +149,7 @@ pub(crate) fn forge_token(backup: &Path) {
     put_state(backup, &State::load(rows).unwrap());
 }
 
-/// Somebody who can write to the backups puts their own token into a grant.
+/// An attacker with write access to the backup puts their own token into a grant.
 #[test]
 fn a_backup_whose_state_the_book_does_not_tell_of_is_refused() {
     let node = furnished();
@@ -176,7 +176,7 @@ fn a_backup_whose_state_the_book_does_not_tell_of_is_refused() {
     refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
 }
 
-/// Replaces the rows that a node keeps in memory, and writes a checksum that fits.
+/// Replaces the backup's in-memory rows, and writes a matching checksum.
 fn put_state(backup: &Path, state: &State) {
     let mut rows: Vec<_> = state.stored().collect();
     rows.sort();
@@ -339,7 +339,7 @@ fn an_auditor_with_the_files_of_before_a_restore_is_told_what_to_ask_for() {
     }
 }
 
-/// Runs `recover` and types a line.
+/// Runs `recover` with `typed` on stdin.
 fn recover(dir: &Path, typed: &str) -> Output {
     let mut child = tollbook()
         .args(["recover", "--from-survivor", "--reason", "a test", "--dir"])
@@ -350,7 +350,7 @@ fn recover(dir: &Path, typed: &str) -> Output {
         .spawn()
         .unwrap();
     let typing = child.stdin.take().unwrap().write_all(typed.as_bytes());
-    // It may have said no before it read anything.
+    // The command may have failed before reading its input.
     drop(typing);
     child.wait_with_output().unwrap()
 }

@@ -1,4 +1,4 @@
-//! No credential and no key stands in anything that a node writes or says.
+//! No credential or key appears in a node's files or output.
 
 use std::fs;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use crate::node::{text, tollbook};
 use crate::watched::{Watched, hits};
 use crate::web;
 
-/// Name, owner and value: in a header, a person's own, in an address, of a program, and replaced.
+/// Name, owner flags and value: a header that gets replaced, its replacement, a user's own
+/// credential, one in a URL, and one in a stdio server's environment.
 const KEPT: [(&str, &[&str], &str); 5] = [
     ("header", &[], "f0Rm\"er/8Hq2+zzLk41w"),
     ("header", &[], "hE4d\"er/Xw92+pqBn73d"),
@@ -19,7 +20,7 @@ const KEPT: [(&str, &[&str], &str); 5] = [
 ];
 const REFUSED: &str = "rEfu5edPl38nnGz60h";
 
-/// Answers well at first, and then in each way that makes the gate say something.
+/// A server that succeeds once, then fails in each way that makes the gateway report an error.
 fn server(heard: Arc<Mutex<Vec<String>>>) -> String {
     web::serve(move |request| {
         let mut heard = heard.lock();
@@ -106,7 +107,7 @@ fn call_servers(node: &Watched) {
         "--header=X-Own: own:own",
     ];
     node.json(&[&["server", "add", "web", "--url", &url][..], &headers].concat());
-    // Programs that fail often show their settings.
+    // A failing stdio server often prints its configuration.
     let program = [
         "--stdio",
         "--",

@@ -1,4 +1,4 @@
-//! What the console needs of real nodes. `make console` tries its pages.
+//! Tests of the API that the console uses, on real nodes. `make console` tests its pages.
 
 mod counts;
 mod everything;

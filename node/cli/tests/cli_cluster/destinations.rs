@@ -19,7 +19,7 @@ use crate::node::{text, tollbook};
 use crate::tools::office::{Office, always_asks, assert_has, eventually, tool};
 use crate::web::{self, Message};
 
-/// An HTTP receiver that responds with `status`, and has the requests that it accepted.
+/// An HTTP receiver that responds with `status` and records the requests that it accepted.
 #[derive(Clone)]
 pub(crate) struct Receiver {
     pub(crate) url: String,
@@ -41,7 +41,7 @@ impl Receiver {
                 *own_status.lock()
             };
             own.lock().extend((status == 200).then(|| request.clone()));
-            // As a careless receiver does, it repeats the credential.
+            // Echo the request headers, including the credential, as a careless receiver would.
             web::response(status, "Connection: close\r\n", &request.head)
         });
         Self {

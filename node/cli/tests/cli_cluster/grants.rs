@@ -1,4 +1,4 @@
-//! `grant rotate`, and changes that race.
+//! `grant rotate`, and concurrent changes.
 
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ fn with_grant() -> (Node, String) {
     )
 }
 
-/// One request to the admin API: its status, and the body as JSON.
+/// Sends one request to the admin API. Returns the status and the JSON body.
 fn ask(node: &Node, line: &str, tag: &str, body: &str) -> (u16, Value) {
     let (status, _, body) = node.send(format!(
         "{line} HTTP/1.1\r\nconnection: close\r\nhost: 127.0.0.1\r\nauthorization: Bearer {}\r\n\
@@ -56,7 +56,7 @@ fn a_rotated_token_is_printed_alone_and_keeps_the_grants_id() {
         .map(|line| serde_json::from_str::<Value>(line).unwrap()["action"].clone())
         .collect();
     assert_eq!(actions, ["grant_put", "grant_rotate", "grant_rotate"]);
-    // The longest overlap that there is, though the node's clock is ahead of the log's.
+    // The maximum overlap is accepted, although the node's clock is ahead of the log's.
     node.json(&["grant", "rotate", "g", "--overlap", "30d"]);
     let node = node.stop();
     assert!(!node.dir.join("run").exists());
@@ -99,7 +99,7 @@ fn what_cannot_be_rotated_is_refused_with_its_code() {
     assert_eq!(node.json(&["grant", "show", "g"])["revision"], 1);
 }
 
-/// Asks the same of the node from as many threads as it takes for them to overlap.
+/// Sends the same request from enough threads for the requests to overlap.
 fn race(node: &Node, line: &str, tag: &str, body: &str) -> Vec<(u16, Value)> {
     let one = || ask(node, line, tag, body);
     std::thread::scope(|scope| {

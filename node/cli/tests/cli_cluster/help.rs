@@ -1,11 +1,11 @@
-//! What `--help` says, held against a file, so that a flag never changes unseen.
+//! Compares `--help` with a golden file, so that no flag changes unnoticed.
 
 use std::fs;
 use std::path::Path;
 
 use crate::node::{text, tollbook};
 
-/// Set `TOLLBOOK_GOLDEN` to write the file anew, and read what changed.
+/// Set `TOLLBOOK_GOLDEN` to rewrite the file, then review the diff.
 #[test]
 fn help_is_what_the_golden_file_says() {
     let mut shown = String::new();

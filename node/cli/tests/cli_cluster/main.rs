@@ -1,5 +1,5 @@
-//! The cluster's commands and the admin API under them, at a cluster of one: a real process, a
-//! directory of its own.
+//! End-to-end tests of the cluster commands and the admin API. Each node is a real process with its
+//! own data directory.
 #![expect(
     clippy::disallowed_methods,
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! `cluster …` where one node is the cluster.
+//! The `cluster` commands, starting from a single node.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -108,7 +108,7 @@ fn a_change_that_is_true_already_changes_nothing() {
     assert_eq!(text(&done.stdout), "node 1 is the leader\n");
 }
 
-/// The first program that joined did not say what it knows.
+/// The oldest join request format does not state the node's version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_program_older_than_the_cluster_does_not_join() {
     let node = Node::start();
@@ -215,7 +215,7 @@ fn a_join_token_is_printed_alone_and_used_up_by_one_node() {
     }
     assert!(!records.contains(secret), "{records}");
 
-    // A learner that does not answer has not caught up, and what it would stop says so.
+    // An unresponsive learner has not caught up, so promoting it is rejected.
     let promoted = node.run(&["cluster", "promote", "2"]);
     assert_eq!(promoted.status.code(), Some(6), "{promoted:?}");
     assert!(text(&promoted.stderr).contains("error[TB-CLUSTER-IMPOSSIBLE]: "));
@@ -228,7 +228,7 @@ fn a_join_token_is_printed_alone_and_used_up_by_one_node() {
     assert_eq!(status["nodes"].as_array().unwrap().len(), 1);
 }
 
-/// Status and body of a request on a connection of its own.
+/// Sends a request on a new connection. Returns the status and the whole response.
 fn raw(address: &str, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
@@ -268,7 +268,7 @@ fn a_drained_node_takes_no_calls_but_changes_until_it_is_stopped() {
         said.ends_with("accepts no new calls; in-flight calls: 0\n"),
         "{said}"
     );
-    // There is nobody else who could lead.
+    // No other node can take over leadership.
     assert!(text(&drained.stderr).contains("is still the leader"));
     let (status, answer) = raw(&node.admin(), ready);
     assert_eq!(status, 503);
@@ -285,14 +285,14 @@ fn a_drained_node_takes_no_calls_but_changes_until_it_is_stopped() {
     assert_eq!((&again["id"], &again["leader"]), (&json!(1), &json!(1)));
     let status = node.json(&["cluster", "status"]);
     assert_eq!(status["nodes"][0]["not_ready"], json!(["draining"]));
-    // What takes rights away is taken all the same.
+    // A drained node still accepts a revocation.
     assert_eq!(node.json(&["grant", "revoke", "g"])["status"], "revoked");
     let node = node.stop();
     assert!(!node.dir.join("run").exists());
 }
 
-/// Two nodes go over to another authority while they serve. Who was invited under the one before is
-/// told so, and both know each other after a restart.
+/// Two running nodes rotate the cluster CA. A join token from the old CA is rejected, and the nodes
+/// still reach each other after a restart.
 #[test]
 fn an_authority_is_changed_without_a_restart_and_outlives_one() {
     let node = Node::start();
@@ -313,7 +313,7 @@ fn an_authority_is_changed_without_a_restart_and_outlives_one() {
     let token = || node.run(&["cluster", "token"]).stdout;
     assert!(join("second", &token()).status.success());
     let early = token();
-    // One that does not answer would be shut out, so nothing goes on without it.
+    // An unresponsive node would be locked out, so the rotation is rejected.
     let refused = node.run(&["cluster", "renew-authority"]);
     let said = text(&refused.stderr);
     assert!(said.contains("error[TB-CLUSTER-AUTHORITY]: "), "{said}");

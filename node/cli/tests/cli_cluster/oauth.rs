@@ -1,5 +1,5 @@
-//! OAuth with real nodes. Provider, issuers, servers and browser are those of these tests, all on
-//! this machine; `make peers` has real ones.
+//! OAuth with real nodes. The identity provider, issuers, servers and browser are local mocks.
+//! `make peers` tests real ones.
 
 mod all_servers;
 mod browser;

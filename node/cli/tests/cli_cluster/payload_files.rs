@@ -82,7 +82,7 @@ fn flip_last_byte(path: &Path) {
     fs::write(path, bytes).unwrap();
 }
 
-/// What a command that must succeed says about payloads: intact, expired and damaged.
+/// Runs a command that must succeed. Returns its counts of intact, expired and damaged payloads.
 #[track_caller]
 fn counts(command: &[&str], dir: &Path) -> [u64; 3] {
     let mut verify = tollbook();
@@ -118,7 +118,7 @@ fn damage_is_named_does_not_reach_an_earlier_backup_and_is_repaired_from_it() {
 
     flip_last_byte(&file(&node.dir));
     assert_eq!(counts(&["audit", "verify"], &node.dir), [2, 0, 1]);
-    // A change goes unnoticed while the node writes to the file, so it is repeated.
+    // The node misses a change that is made while it writes to the file, so keep rewriting it.
     eventually(node, || {
         fs::write(file(&node.dir), fs::read(file(&node.dir)).unwrap()).unwrap();
         doctor_names_payloads(node)
@@ -218,7 +218,7 @@ fn pruning_deletes_the_payloads_of_the_pruned_records() {
     let gateway = Capturing::start();
     let node = &gateway.node;
     gateway.call(3);
-    // A change of members begins a segment.
+    // A membership change starts a new segment.
     joined(node, "one");
     node.json(&["cluster", "remove", "one"]);
     let backup = gateway.back_up();

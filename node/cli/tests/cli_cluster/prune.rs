@@ -1,4 +1,4 @@
-//! `audit prune`: old records go while the nodes serve, and all that is left holds together.
+//! `audit prune` deletes old records while the nodes serve, and the remaining log stays valid.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::backups::{back_up, forge_token, furnished, on_backup, pose_as_older, refused};
 use crate::node::{Node, text, tollbook};
 
-/// Makes the directory of another member.
+/// Joins another member and returns its data directory. Does not start it.
 pub(crate) fn joined(node: &Node, name: &str) -> PathBuf {
     let token = node.json(&["cluster", "token"]);
     let [file, dir] = ["join.token", name].map(|name| node.dir.with_file_name(name));
@@ -24,12 +24,12 @@ pub(crate) fn joined(node: &Node, name: &str) -> PathBuf {
     dir
 }
 
-/// Index of the first record that a directory has.
+/// The index of the first record in a directory's audit log.
 fn first(dir: &Path) -> u64 {
     *tollbook_audit::dir::segments(dir).unwrap().first().unwrap()
 }
 
-/// Waits until a node that serves has let go of all before.
+/// Waits until a running node has deleted all records before the index `before`.
 #[track_caller]
 fn goes(node: &Node, before: u64) {
     let looks = || node.json(&["cluster", "status"]).is_object() && first(&node.dir) == before;
@@ -59,7 +59,7 @@ fn verifies_as_pruned(dir: &Path) {
 #[test]
 fn old_records_go_and_what_is_left_verifies_is_backed_up_and_joined() {
     let node = furnished();
-    // Each change of members begins a segment.
+    // Each membership change starts a new segment.
     for name in ["one", "two"] {
         joined(&node, name);
         node.json(&["cluster", "remove", name]);
@@ -76,7 +76,7 @@ fn old_records_go_and_what_is_left_verifies_is_backed_up_and_joined() {
     let ancient = ["audit", "prune", "--before", "2001-01-01", "--yes"];
     refused(&node.run(&ancient), 6, "TB-ADMIN-NOTHING-TO-PRUNE");
     goes(&node, before);
-    // Also if it is the last that this node does.
+    // The log verifies even if pruning is the node's last action before it stops.
     verifies_as_pruned(&node.dir);
     let stopped = node.stop();
     assert_eq!(first(&stopped.dir), before);
@@ -88,7 +88,7 @@ fn old_records_go_and_what_is_left_verifies_is_backed_up_and_joined() {
     assert_eq!(first(&backup), before);
     verifies_as_pruned(&backup);
     assert!(on_backup("verify", &backup, &[]).status.success());
-    // No record is left of the cluster's version.
+    // The record of the cluster's version has been pruned, but a forged version is still detected.
     let good = fs::read(backup.join("state")).unwrap();
     pose_as_older(&backup);
     refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
@@ -98,7 +98,7 @@ fn old_records_go_and_what_is_left_verifies_is_backed_up_and_joined() {
 
     let late = Node::serve(&joined(&node, "late"));
     node.json(&["cluster", "promote", "late"]);
-    // It has made the old records again, from the Raft log.
+    // The new node has rebuilt the old records from the Raft log, so it must prune them too.
     goes(&late, before);
     let late = late.stop();
     assert_eq!(first(&late.dir), before);
@@ -114,12 +114,12 @@ fn a_backup_right_after_a_second_pruning_holds_together() {
         let before = node.json(&prune(&["--yes"]))["first_kept"]
             .as_u64()
             .unwrap();
-        // No checkpoint covers the record of it yet, as a rule.
+        // Usually, no checkpoint covers the prune record yet.
         let backup = node.dir.with_file_name(format!("backup {name}"));
         node.json(&["backup", "create", backup.to_str().unwrap()]);
         assert!(on_backup("verify", &backup, &[]).status.success());
         goes(&node, before);
-        // What is gone at the node goes from a backup that is brought up to date.
+        // Updating a backup deletes the records that the node has pruned.
         node.json(&["backup", "create", backup.to_str().unwrap()]);
         assert_eq!(first(&backup), before);
         assert!(on_backup("verify", &backup, &[]).status.success());

@@ -14,7 +14,7 @@ use crate::tools::office::{Office, assert_has, eventually, tool};
 
 const PRUNE: &str = "audit prune --before 2100-01-01 --yes";
 
-/// Two nodes. Each change of members has begun a segment.
+/// Two nodes. Each membership change has started a new segment.
 fn with_archive(archive: &Path) -> Office {
     Office::of(2, &format!("[archive]\ndir = \"{}\"\n", archive.display()))
 }
@@ -48,7 +48,7 @@ fn expired_records_are_archived_and_pruned_and_verify_with_the_rest() {
         &office.run("audit retention 1y6m --yes", 2),
         "`m` means minutes",
     );
-    // A hold keeps the pruning of the day for later, when all old segments have expired.
+    // A hold delays the daily pruning until all old segments have expired.
     office.run("audit hold add wait --reason Test", 0);
     assert_eq!(
         office.json("audit retention 1s --yes"),

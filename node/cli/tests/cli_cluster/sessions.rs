@@ -1,5 +1,5 @@
-//! Three nodes and two grants: what one of them has begun goes on at every node, and is the other's
-//! at none.
+//! Three nodes and two grants. A session or task works at every node for the grant that started it,
+//! and at none for the other grant.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -19,7 +19,7 @@ const META: &str = concat!(
     r#""io.modelcontextprotocol/clientCapabilities":{}}"#
 );
 
-/// A grant as its client has it.
+/// A client's credentials for one grant.
 struct Holder {
     path: String,
     token: String,
@@ -31,7 +31,7 @@ struct Answer {
     body: String,
 }
 
-/// Three voters that run programs.
+/// Three voters with stdio servers enabled.
 fn three() -> Vec<Node> {
     let first = Node::with(MODE);
     let peer = first.json(&["cluster", "status"])["nodes"][0]["peer"].clone();
@@ -57,7 +57,7 @@ fn three() -> Vec<Node> {
     nodes
 }
 
-/// An MCP server that begins sessions and tasks, and knows one client: the gate.
+/// An MCP server with sessions and tasks. It sees the gateway as its only client.
 fn server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/mcp", listener.local_addr().unwrap());
@@ -106,8 +106,8 @@ fn serve(stream: TcpStream) -> std::io::Result<()> {
     }
 }
 
-/// A tool that asks the user and waits for the answer, which comes as a request of its own. Who
-/// comes back for the rest of its stream gets the end once more.
+/// A tool that sends an elicitation and waits for the user's response, which arrives as a separate
+/// request. A client that resumes the stream gets the final event again.
 fn ask_back(stream: &mut TcpStream, asked: &Value) -> std::io::Result<()> {
     static ANSWERED: (Mutex<u32>, Condvar) = (Mutex::new(0), Condvar::new());
     let answered = || ANSWERED.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -120,7 +120,7 @@ fn ask_back(stream: &mut TcpStream, asked: &Value) -> std::io::Result<()> {
     let head = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n";
     stream.write_all(head.as_bytes())?;
     if asked["method"] == "tools/call" {
-        // Some servers escape the slash, and clients answer without.
+        // Some servers escape the slash in an ID, and clients respond without the escape.
         let ask = r#"{"jsonrpc":"2.0","id":"a\/b","method":"elicitation/create","params":{}}"#;
         write!(stream, "id: one\ndata: {ask}\n\n")?;
         let patience = Duration::from_secs(20);
@@ -178,12 +178,12 @@ impl Holder {
         stream
     }
 
-    /// Begins a session; the header that goes on with it.
+    /// Starts a session and returns its header line.
     fn begin(&self, node: &Node) -> String {
         let params = json!({ "protocolVersion": "2025-11-25", "capabilities": {},
             "clientInfo": { "name": "test", "version": "1" } });
         let hello = json!({ "jsonrpc": "2.0", "id": 0, "method": "initialize", "params": params });
-        // A node that has just begun may not have heard of a quorum; a client asks again, as told.
+        // A node that has just started may not have a quorum yet. Retry, as a client is told to.
         let begun = (0..20)
             .map(|_| self.ask(node, "POST", "", &hello.to_string()))
             .find(|begun| {
@@ -261,11 +261,11 @@ fn a_session_goes_on_at_every_node_and_is_another_grants_at_none() {
         }
         begun.push((mine, session));
     }
-    // `Refusal::Unheard`: a program hears nothing before a session has begun.
+    // `Refusal::Unheard`: nothing is sent to a stdio server before a session has started.
     let unheard = begun[0].0.ask(&nodes[0], "POST", "", &call("say"));
     assert_eq!(unheard.status, 200, "{}", unheard.body);
     assert!(unheard.body.contains("Server not initialized"));
-    // A program goes with its node, and its sessions with it. The others go on.
+    // A stdio server and its sessions end with their node. HTTP sessions continue.
     nodes[0].kill();
     let [(program, lost), (http, kept)] = &begun[..] else {
         panic!("two sessions");
@@ -293,7 +293,7 @@ fn a_task_is_its_grants_at_every_node() {
     };
     let made = ask(&mine, &nodes[0], "tools/call", "slow", "name");
     assert!(made.contains(r#""taskId":"t-1""#), "{made}");
-    // At once, wherever it is asked for.
+    // The task is immediately available at every node.
     for node in nodes.iter().rev() {
         let got = ask(&mine, node, "tasks/get", "t-1", "taskId");
         assert!(got.contains(r#""status":"done""#), "{got}");
@@ -318,14 +318,14 @@ fn an_answer_finds_the_call_that_waits_for_it_from_every_node() {
     // The server gives every session the same id.
     let foreign = theirs.begin(&nodes[1]);
     assert_eq!(theirs.ask(&nodes[1], "POST", &foreign, accept).status, 202);
-    // Every answer is taken, but the server gets the one that it asked for, and once.
+    // All responses are accepted, but the server only gets the one that it asked for, once.
     for node in [&nodes[1], &nodes[2], &nodes[0]] {
         let answered = mine.ask(node, "POST", &session, accept);
         assert_eq!(answered.status, 202, "{}", answered.body);
     }
     reader.read_to_string(&mut told).unwrap();
     assert!(told.contains(r#""answers":1"#), "{told}");
-    // Whose connection broke may come back to any node, too.
+    // A client whose connection broke can also resume at any node.
     let last = format!("{session}Last-Event-ID: one\r\n");
     for node in &nodes {
         let again = mine.ask(node, "GET", &last, "");

@@ -1,4 +1,4 @@
-//! Tool control, at real nodes before servers that say what a test wants.
+//! Tests of tool control, with real nodes in front of scripted servers.
 
 mod approvals;
 mod calls;

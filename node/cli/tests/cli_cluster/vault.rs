@@ -1,4 +1,4 @@
-//! What seals credentials: lost, wrong, leaked, restored, and kept outside the node.
+//! The key-encryption key: lost, wrong, leaked, restored, and stored outside the node.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -18,7 +18,7 @@ use crate::node::{Node, text, tollbook};
 const ANSWER: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[]}}"#;
 const ALLOW: &str = r#"{ "version": "1", "default": "allow" }"#;
 
-/// A server that keeps what it is sent.
+/// A server that records its requests.
 struct Server {
     address: SocketAddr,
     heard: Arc<Mutex<String>>,
@@ -71,7 +71,7 @@ fn set(node: &Node, arguments: &[&str], value: &str) -> Output {
     child.wait_with_output().unwrap()
 }
 
-/// Whether a call by the grant reaches its server, which wants the credential.
+/// Whether the grant's call reaches its server, which needs the credential.
 fn call(grant: &Value, node: &Node) -> bool {
     let path = grant["endpoint"].as_str().unwrap().split_once("/mcp/");
     let server = node.json(&["server", "show", "s"]);
@@ -98,7 +98,7 @@ fn call(grant: &Value, node: &Node) -> bool {
     reached
 }
 
-/// With a server that needs a credential, and a grant for it.
+/// Adds a server that needs a credential, and returns a grant for it.
 fn furnish(node: &Node, server: &Server) -> Value {
     let file = node.dir.with_file_name("allow.json");
     fs::write(&file, ALLOW).unwrap();
@@ -141,7 +141,7 @@ fn credentials_are_restored_by_either_key_and_named_without_one() {
     let space = TempDir::new().unwrap();
     let at = |name: &str| space.path().join(name);
     let recovery = node.run(&["seal", "recovery-key"]).stdout;
-    // Both as PowerShell's `>` saves them.
+    // Save both keys as PowerShell's `>` would.
     let windows = |bytes: &[u8]| -> Vec<u8> {
         let text = format!(
             "\u{feff}{}",
@@ -215,7 +215,7 @@ fn each_administrator_who_gets_the_recovery_key_is_on_record_without_confirming_
     assert_eq!(hers, vec![json!(["disclose", "recovery_key"]); 2]);
 }
 
-/// What the node says of itself where it is not ready.
+/// The body of `/readyz`, which says why the node is not ready.
 fn reasons(node: &Node) -> String {
     let (_, _, said) =
         node.send("GET /readyz HTTP/1.1\r\nhost: 127.0.0.1\r\nconnection: close\r\n\r\n");
@@ -241,7 +241,7 @@ fn without_its_sealing_key_a_node_serves_what_needs_none() {
     let right = fs::read(&file).unwrap();
     let other = fs::read(Node::start().dir.join("keys/seal.key")).unwrap();
     let wrong: [(&[u8], u32); 3] = [(&right, 0o644), (&other, 0o600), (b"tbs_no", 0o600)];
-    // The first one's directory goes when it does.
+    // Keep the stopped nodes, because dropping the first one deletes the data directory.
     let mut stopped = Vec::new();
     for (bytes, mode) in wrong {
         stopped.push(node.stop());
@@ -252,7 +252,7 @@ fn without_its_sealing_key_a_node_serves_what_needs_none() {
         assert!(!call(&grant, &node));
         assert_eq!(node.json(&["seal", "status"])["opens"], false);
         assert!(!set(&node, &["key"], "w").status.success());
-        // The right one may be put there at any time.
+        // The right key can be restored without a restart.
         private(file.clone(), &right);
         until("the key", || !reasons(&node).contains("sealed"));
         assert!(call(&grant, &node));
@@ -296,7 +296,7 @@ fn after_a_leak_no_former_key_opens_anything() {
     }
 }
 
-/// Keeps what it wraps in files beside itself, and hands out their names.
+/// A mock key wrapper that stores each key in a file next to itself and returns the file's name.
 const BOX: &str = r#"#!/bin/sh
 folder=${0%/*}
 case $1 in

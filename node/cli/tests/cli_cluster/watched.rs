@@ -1,4 +1,4 @@
-//! A node of which every written byte is kept in one folder, and the search for secrets in it.
+//! A node whose files and output are all captured in one folder, and a search for secrets there.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -11,14 +11,14 @@ use serde_json::Value;
 
 use crate::node::{text, tollbook};
 
-/// Its most detailed log, and all that its commands print, stand beside its directory.
+/// A node whose trace-level process log and command output are saved next to its data directory.
 pub(crate) struct Watched {
     pub(crate) dir: PathBuf,
     child: Option<Child>,
 }
 
 impl Watched {
-    /// `make`: `init`, or `join` and what that needs.
+    /// Creates and starts a node. `make` is the command that creates it, such as `init` or `join`.
     pub(crate) fn start(dir: PathBuf, make: &[&str], configuration: &str) -> Self {
         let mut node = Self { dir, child: None };
         let any = "127.0.0.1:0";
@@ -30,7 +30,7 @@ impl Watched {
         node
     }
 
-    /// Starts the process, and returns when it serves.
+    /// Starts the process and waits until it is ready.
     pub(crate) fn serve(&mut self) {
         let file = appended(&self.dir.with_extension("log"));
         let before = self.log().len();
@@ -51,14 +51,14 @@ impl Watched {
         String::from_utf8_lossy(&fs::read(self.dir.with_extension("log")).unwrap()).into_owned()
     }
 
-    /// Keeps what the node has told somebody.
+    /// Saves output that the node sent, so that it is searched for secrets too.
     pub(crate) fn note(&self, said: &[u8]) {
         appended(&self.dir.with_extension("said"))
             .write_all(said)
             .unwrap();
     }
 
-    /// Runs a command, with `value` in its variable `VALUE`.
+    /// Runs a command with the environment variable `VALUE` set to `value`.
     pub(crate) fn run_with(&self, arguments: &[&str], value: &str) -> Output {
         let mut command = tollbook();
         command.args(arguments).env("TOLLBOOK_DIR", &self.dir);
@@ -74,13 +74,13 @@ impl Watched {
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
-    /// Where one of its listeners is: `data`, `admin` or `peer`.
+    /// The address of a listener: `data`, `admin` or `peer`.
     pub(crate) fn address(&self, listener: &str) -> String {
         let run: Value = serde_json::from_slice(&fs::read(self.dir.join("run")).unwrap()).unwrap();
         run[listener].as_str().unwrap().to_owned()
     }
 
-    /// Adds its metrics and a backup to what is kept.
+    /// Adds the node's metrics and a backup to the captured files.
     pub(crate) fn write_all(&self) {
         let token = text(&fs::read(self.dir.join("admin.token")).unwrap());
         let bearer = format!("Authorization: Bearer {}\r\n", token.trim());
@@ -94,7 +94,7 @@ impl Watched {
         ]);
     }
 
-    /// Ends the process as a power cut does.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             drop(child.kill());
@@ -117,7 +117,7 @@ fn appended(file: &Path) -> File {
         .unwrap()
 }
 
-/// A secret as programs may write it.
+/// The encodings in which a secret might be written.
 fn spellings(secret: &str) -> Vec<String> {
     let hex = tollbook_audit::hex(secret.as_bytes());
     let in_form: String = url::form_urlencoded::byte_serialize(secret.as_bytes()).collect();
@@ -132,7 +132,7 @@ fn spellings(secret: &str) -> Vec<String> {
         in_json,
         in_debug,
     ];
-    // Base64 takes three bytes together, and the secret may begin at any of them.
+    // Base64 encodes groups of three bytes, and the secret may start at any offset in a group.
     for skipped in 0..3 {
         let whole = secret.as_bytes()[skipped..]
             .as_chunks::<3>()
@@ -148,7 +148,7 @@ fn spellings(secret: &str) -> Vec<String> {
     all
 }
 
-/// The files at or below `path` that hold any of the secrets, in any spelling.
+/// The files at or below `path` that contain any of the secrets, in any encoding.
 pub(crate) fn hits(path: &Path, secrets: &[String]) -> Vec<PathBuf> {
     let all = secrets.iter().flat_map(|secret| spellings(secret));
     let all: Vec<String> = all.map(|text| regex::escape(&text)).collect();

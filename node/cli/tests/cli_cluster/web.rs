@@ -1,4 +1,4 @@
-//! Both ends of HTTP for tests: one request on each connection.
+//! A minimal HTTP client and server for tests, with one request per connection.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -13,7 +13,7 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    /// None: the connection ended first.
+    /// Reads one message. Returns `None` if the connection ends first.
     pub(crate) fn read(stream: &TcpStream) -> Option<Self> {
         stream
             .set_read_timeout(Some(Duration::from_secs(60)))
@@ -30,7 +30,7 @@ impl Message {
         Some(message)
     }
 
-    /// The second word: path and query of a request.
+    /// The second word of the first line, which for a request is the path and query.
     pub(crate) fn target(&self) -> &str {
         self.head.split(' ').nth(1).unwrap()
     }
@@ -45,13 +45,13 @@ impl Message {
         named.map(|(_, value)| value.trim()).collect()
     }
 
-    /// Empty where there is none.
+    /// The first value of the header, or an empty string if it is absent.
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers(name).first().copied().unwrap_or_default()
     }
 }
 
-/// Sends a request. `headers`: whole lines.
+/// Sends a request. `headers` consists of complete header lines.
 pub(crate) fn begin(method: &str, url: &str, headers: &str, body: &str) -> TcpStream {
     let (host, path) = url
         .strip_prefix("http://")
@@ -86,7 +86,7 @@ pub(crate) fn response(status: u16, headers: &str, body: &str) -> String {
     )
 }
 
-/// Answers requests until the tests end. Gives its URL, without a path.
+/// Starts a server that runs until the tests end. Returns its URL, without a path.
 pub(crate) fn serve(answer: impl Fn(&Message) -> String + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -103,10 +103,10 @@ pub(crate) fn serve(answer: impl Fn(&Message) -> String + Send + Sync + 'static)
     url
 }
 
-/// What a server answers to [`call`].
+/// A server's response to [`call`].
 pub(crate) const RESULT: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[]}}"#;
 
-/// Sends a call of the tool `x`, as MCP 2026-07-28 has it.
+/// Sends a call of the tool `x`, using MCP 2026-07-28.
 pub(crate) fn begin_call(url: &str, token: &str) -> TcpStream {
     let headers = format!(
         "Authorization: Bearer {token}\r\nContent-Type: application/json\r\n\
@@ -119,7 +119,7 @@ pub(crate) fn begin_call(url: &str, token: &str) -> TcpStream {
     begin("POST", url, &headers, body)
 }
 
-/// The same, and its answer.
+/// Like [`begin_call`], but also reads the response.
 pub(crate) fn call(url: &str, token: &str) -> Message {
     Message::read(&begin_call(url, token)).expect(url)
 }

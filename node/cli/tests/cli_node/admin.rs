@@ -1,4 +1,4 @@
-//! The admin API, byte for byte.
+//! Tests of the admin API with raw HTTP requests.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::node::{Node, policy};
 
-/// One request to the admin plane and what must come of it.
+/// One request to the admin API and its expected error.
 struct Row {
     name: &'static str,
     line: &'static str,
@@ -239,7 +239,7 @@ fn probes_need_no_token_and_metrics_do() {
             "GET {path} HTTP/1.1\r\nconnection: close\r\n{headers}\r\n"
         ))
     };
-    // A kubelet asks by the pod's address.
+    // A kubelet uses the pod's address as the host.
     assert_eq!(ask("/healthz", "host: 10.1.2.3:7301\r\n").0, 200);
     let (status, _, ready) = ask("/readyz", "host: 10.1.2.3:7301\r\n");
     assert_eq!(

@@ -1,11 +1,10 @@
-//! What was set up once and changes later: servers that move, grants that go on, policies that
-//! nobody needs.
+//! Changes to existing objects: moving servers, extending grants and removing unused policies.
 
 use serde_json::{Value, json};
 
 use crate::node::{Node, policy, text};
 
-/// What a command prints of the object that it changed. `line` is split at its blanks.
+/// Runs a command and returns its JSON output. `line` is split at spaces.
 fn changed(node: &Node, line: &str) -> Value {
     node.json(&line.split(' ').collect::<Vec<_>>())
 }
@@ -38,7 +37,7 @@ fn a_server_moves_and_all_that_is_not_named_stays() {
         assert_eq!(moved[field], added[field]);
     }
     assert_eq!(changed(&node, "grant show bot")["revision"], 1);
-    // The same again changes nothing.
+    // Repeating the command changes nothing.
     assert_eq!(
         changed(&node, &format!("server set pay --url {url}")),
         moved
@@ -71,7 +70,7 @@ fn a_change_that_fits_no_server_changes_nothing() {
         "TB-ADMIN-SERVER-UNKNOWN",
     );
     refused(&node, "server set pay --url nonsense", 2, "TB-ADMIN-SERVER");
-    // It is no program, so it writes nowhere.
+    // `--write` only applies to stdio servers.
     refused(&node, "server set pay --write /srv", 2, "TB-ADMIN-SERVER");
     assert_eq!(changed(&node, "server show pay")["revision"], 1);
 }

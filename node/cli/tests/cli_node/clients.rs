@@ -1,4 +1,5 @@
-//! What AI clients are configured with: looked at, moved behind a gate, set back, forgotten.
+//! `client import`: inspecting AI clients' configuration, moving their servers behind the gateway,
+//! `--undo` and `--forget`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,7 @@ use crate::node::{Node, text, tollbook};
 
 const SECRET: &str = "key-of-the-issues-server";
 
-/// A person's home folder, in which Cursor has one server.
+/// A user's home directory, in which Cursor has one server.
 struct Home {
     folder: TempDir,
     before: String,

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::node::tollbook;
 
-/// Starts it, runs one command against it, and stops it. Returns endpoint, token and that answer.
+/// Starts `tollbook dev`, runs one command, and stops it. Returns the endpoint, token and output.
 fn start(dir: &Path, command: &[&str]) -> (String, String, Value) {
     while_running(dir, &[], || ask(dir, command).unwrap())
 }
@@ -119,7 +119,7 @@ fn the_admin_token_approves_sample_calls_but_is_no_second_person() {
         assert_eq!(roles[0]["servers"][0], "payments");
         require_two_users(&dir);
         drop(ask(&dir, &["two-person", "never"]));
-        // The other call, and the change.
+        // The other sample call, and the pending change of the setting.
         for at in [1, 2] {
             let refused = approve(at).unwrap_err();
             assert!(refused.contains("role"), "{refused}");

@@ -1,4 +1,4 @@
-//! Policies that are made to hurt, applied to a node that has a good one.
+//! Hostile policies, applied to a node that already has a valid one.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -9,7 +9,7 @@ use tollbook_policy::limits;
 
 use crate::node::{Node, policy, text};
 
-/// What the largest has.
+/// The size of the largest policy here.
 const HUNDRED_MEGABYTES: usize = 100 << 20;
 
 #[test]

@@ -1,5 +1,5 @@
-//! `tollbook load` against a real gate and its sample server, and against servers that are down,
-//! slow, or answer wrongly. What is asserted are counts and verdicts: this machine may be busy.
+//! `tollbook load` against a real gateway and its sample server, and against servers that are down,
+//! slow or faulty. The tests assert counts and results, not timings, since the machine may be busy.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -15,7 +15,7 @@ use crate::node::{text, tollbook};
 
 const INTERVALS: &str = "95 % confidence intervals";
 
-/// A gate before the sample server, as `tollbook dev` shows it.
+/// A gateway in front of the sample server, started by `tollbook dev`.
 struct Dev {
     child: Child,
     endpoint: String,
@@ -79,14 +79,14 @@ fn load(arguments: &[&str]) -> Output {
     tollbook().arg("load").args(arguments).output().unwrap()
 }
 
-/// The report of a run that ended so.
+/// Runs `load run`, asserts its exit code, and returns its report.
 fn measured(arguments: &[&str], exit: i32) -> Value {
     let done = load(&[&["run", "--output", "json"], arguments].concat());
     assert_eq!(done.status.code(), Some(exit), "{done:?}");
     serde_json::from_slice(&done.stdout).unwrap()
 }
 
-/// Code and text of a run that did not begin.
+/// Asserts that `load run` fails before measuring, with these codes. Returns its stderr.
 fn refused(arguments: &[&str], exit: i32, code: &str) -> String {
     let done = load(&[&["run"], arguments].concat());
     let said = text(&done.stderr);
@@ -109,14 +109,14 @@ fn each_call_of_a_run_is_in_its_report_and_no_other() {
         let report = measured(&[&one, more].concat(), 0);
         let endpoint = &report["endpoints"][0];
         assert_eq!(endpoint["revision"], revision);
-        // It only reads, and wants no arguments.
+        // This tool is chosen because it is read-only and needs no arguments.
         assert_eq!(endpoint["called"], "list_charges");
         let total = &endpoint["total"];
         assert_eq!(
             (&total["calls"], &total["right"]),
             (&json!(100), &json!(100))
         );
-        // One call is made before, to see that there is an answer.
+        // One extra call before the run checks that the server responds.
         assert_eq!(dev.calls() - before, 101, "{revision}");
     }
     let report = measured(&[&dev.sample, "--for", "300ms", "--connections", "3"], 0);
@@ -130,7 +130,7 @@ fn a_gate_is_measured_in_turns_with_its_server_and_the_token_is_nowhere() {
     let dev = Dev::start();
     let folder = TempDir::new().unwrap();
     let at = |name: &str| folder.path().join(name).display().to_string();
-    // As an editor of another system saves it.
+    // Saved as a Windows editor would, with a byte order mark and CRLF.
     fs::write(at("token"), format!("\u{feff}{}\r\n", dev.token)).unwrap();
     let arguments = "\u{feff}{ \"charge_id\": \"ch_105\",\r\n \"amount\": 50 }\r\n";
     fs::write(at("arguments.json"), arguments).unwrap();
@@ -181,7 +181,7 @@ fn a_gate_is_measured_in_turns_with_its_server_and_the_token_is_nowhere() {
     assert_eq!(report["endpoints"][1]["name"], "gate");
     assert_eq!(page.matches("<svg").count(), 1);
     assert!(!page.contains("http-equiv=\"refresh\"") && !page.contains("src="));
-    // Page and data are one report, which can be shown again and compared with itself.
+    // The HTML and JSON files hold the same report, which can be shown again and compared.
     let again = |file: &str| load(&["report", &at(file), "--output", "json"]).stdout;
     assert_eq!(text(&again("run.html")), data);
     assert_eq!(text(&again("run.json")), data);
@@ -205,13 +205,13 @@ fn a_gate_is_measured_in_turns_with_its_server_and_the_token_is_nowhere() {
 enum Act {
     /// Closes the connection.
     Close,
-    /// Answers with this status and body.
+    /// Responds with this status and body.
     Say(&'static str, String),
-    /// Never answers.
+    /// Never responds.
     Wait,
 }
 
-/// A server of the newest revision. `act` gets the number of the call, from 0 on, and its id.
+/// Starts a server of the newest MCP version. `act` gets each call's number, from 0, and its ID.
 fn serve(act: impl Fn(u64, &Value) -> Act + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/mcp", listener.local_addr().unwrap());
@@ -262,7 +262,7 @@ fn talk(stream: TcpStream, act: &dyn Fn(u64, &Value) -> Act, calls: &AtomicU64) 
         let (status, body) = match act {
             Act::Close => return None,
             Act::Say(status, body) => (status, body),
-            // Until the client hangs up.
+            // Block until the client disconnects.
             Act::Wait => return reader.read_exact(&mut [0]).ok(),
         };
         let head = "Content-Type: application/json\r\nContent-Length";
@@ -332,7 +332,7 @@ fn what_is_no_mcp_server_or_wants_a_token_is_told_apart() {
 
 #[test]
 fn each_wrong_or_lost_answer_is_counted_as_what_it_is() {
-    // The first is the one that is made before the run.
+    // Call 0 is the check before the run.
     let url = serve(|call, id| match call % 10 {
         3 => Act::Close,
         4 => answer(&json!(7), &json!({})),
@@ -359,7 +359,7 @@ fn each_wrong_or_lost_answer_is_counted_as_what_it_is() {
         faults.iter().any(|fault| fault["words"] == "too busy"),
         "{faults:?}"
     );
-    // Who waited in vain waited all that time, and the figures say so.
+    // A call that timed out counts with its full waiting time.
     assert!(total["longest_ms"].as_f64().unwrap() > 1_990.0, "{total}");
 }
 
@@ -430,7 +430,7 @@ fn what_cannot_be_meant_is_refused_with_what_can() {
     );
 }
 
-/// A server of the older revisions, which answers by streams of events.
+/// Uses a server of an older MCP version, which responds with SSE streams.
 #[test]
 fn each_session_that_is_begun_is_ended_and_streams_are_read_to_their_answer() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -483,7 +483,7 @@ fn each_session_that_is_begun_is_ended_and_streams_are_read_to_their_answer() {
         let report = measured(&one, 0);
         let endpoint = &report["endpoints"][0];
         assert_eq!(endpoint["revision"], "2025-06-18");
-        // There is no tool that it may call by itself.
+        // The server has no tool that is safe to call by default.
         assert_eq!(endpoint["called"], "tools/list");
         assert_eq!(endpoint["total"]["right"], 40);
         assert_eq!(endpoint["messages_before"], 40);

@@ -1,5 +1,5 @@
-//! The commands that talk to a node, and the admin API under them: real processes, real sockets,
-//! a directory of their own.
+//! End-to-end tests of the commands that talk to a node, and of the admin API. Each test has real
+//! processes and sockets, and its own data directory.
 #![expect(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -39,7 +39,7 @@ use node::{Node, policy, text, tollbook};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// All revisions of `refunds` are listed, the one in force last.
+/// Asserts that the history of `refunds` lists these revisions, with the active one last.
 fn history_is(node: &Node, applied: &[&Value]) {
     let history = node.json(&["policy", "history", "refunds"]);
     let listed = history.as_array().unwrap();
@@ -84,7 +84,7 @@ fn a_gate_is_made_used_and_closed_by_commands() {
     ];
     let created = node.run(&grant);
     let token = text(&created.stdout);
-    // The secret alone on stdout, and nowhere else.
+    // The token is alone on stdout, and appears nowhere else.
     assert_eq!((token.len(), token.trim_end().len()), (56, 55));
     assert!(token.starts_with("tbg_"));
     assert!(!text(&created.stderr).contains(token.trim_end()));
@@ -102,7 +102,7 @@ fn a_gate_is_made_used_and_closed_by_commands() {
     for name in ["bot", made["id"].as_str().unwrap()] {
         assert_eq!(node.json(&["grant", "revoke", name])["status"], "revoked");
     }
-    // Again changes nothing, and the name is free.
+    // Revoking again changes nothing, and the name can be reused.
     assert_eq!(node.json(&["grant", "revoke", "bot"])["revision"], 2);
     assert!(node.run(&grant).status.success());
     assert!(node.run(&["grant", "revoke", "bot"]).status.success());
@@ -296,7 +296,7 @@ fn each_refusal_has_its_exit_code_and_its_stable_code() {
         );
         assert!(output.stdout.is_empty(), "{arguments:?}");
     }
-    // A second node on the directory, and a token of another node.
+    // Also rejected: a second node on the same data directory, and another node's token.
     let second = tollbook()
         .args(["serve", "--dir"])
         .arg(&node.dir)
@@ -431,7 +431,7 @@ fn the_book_is_searched_by_what_records_say_and_followed_as_it_grows() {
             );
         }
     };
-    // What was there, then what comes while it looks on.
+    // It prints the existing records, then new ones as they are written.
     until("grant_put");
     node.json(&["grant", "revoke", "g"]);
     until("grant_revoke");

@@ -1,4 +1,4 @@
-//! A node as a process of its own, with a directory that goes when it does.
+//! Runs a node as a child process, with a temporary data directory.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -23,7 +23,7 @@ impl Node {
         Self::with("")
     }
 
-    /// A node with more in its configuration.
+    /// Starts a node with `configuration` appended to its settings.
     pub(crate) fn with(configuration: &str) -> Self {
         let space = TempDir::new().unwrap();
         let dir = space.path().join("node");
@@ -48,7 +48,7 @@ impl Node {
         node
     }
 
-    /// Serves a directory that somebody else keeps.
+    /// Starts a node on an existing data directory, which the caller owns.
     pub(crate) fn serve(dir: &Path) -> Self {
         let mut child = tollbook()
             .args(["serve", "--dir"])
@@ -89,7 +89,7 @@ impl Node {
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
-    /// Asks the node to stop in good order, and waits until it has.
+    /// Stops the node gracefully and waits for it to exit.
     pub(crate) fn stop(mut self) -> Self {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, Signal::TERM).unwrap();
@@ -100,7 +100,7 @@ impl Node {
         self
     }
 
-    /// Ends the process as a power cut does. Its directory stays.
+    /// Kills the process with SIGKILL. The data directory remains.
     pub(crate) fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -123,7 +123,7 @@ impl Node {
             .to_owned()
     }
 
-    /// Sends bytes to the admin plane; the answer's status, head and body.
+    /// Sends raw bytes to the admin API. Returns the response's status, headers and body.
     pub(crate) fn send(&self, request: impl AsRef<[u8]>) -> (u16, String, String) {
         let mut stream = TcpStream::connect(self.admin()).unwrap();
         stream.write_all(request.as_ref()).unwrap();

@@ -1,5 +1,5 @@
-//! What stands around a node, and is set up a little wrong: each time the client is told so, and
-//! the log names what to change.
+//! Misconfigured proxies and clients. In each case the client gets an explanation, and the process
+//! log names the setting to change.
 
 use std::io::{BufRead as _, Read as _, Write as _};
 use std::net::TcpStream;
@@ -17,7 +17,7 @@ fn address(node: &Node) -> String {
     endpoint.split('/').nth(2).unwrap().to_owned()
 }
 
-/// Reads the log up to the line that has these words, and returns that line.
+/// Reads the process log up to the first line that contains `words`, and returns that line.
 fn said(node: &mut Node, words: &str) -> String {
     let mut line = String::new();
     while !line.contains(words) {
@@ -28,7 +28,7 @@ fn said(node: &mut Node, words: &str) -> String {
     line
 }
 
-/// What a client reads that sends these bytes.
+/// Sends raw bytes and returns the response.
 fn answer(address: &str, request: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
@@ -105,7 +105,7 @@ fn plain_http_on_a_port_with_tls_is_told_so() {
     said(&mut node, "plain HTTP");
 }
 
-/// A closed terminal and logs that were rotated are no reason to leave clients alone.
+/// The signals for a closed terminal and for log rotation must not stop the node.
 #[test]
 fn signals_that_are_meant_for_others_end_nothing() {
     let mut node = Node::start();

@@ -1,5 +1,5 @@
-//! Servers that are programs, and clients that know only stdio: `tollbook connect` on one side of
-//! the gate, a shell script on the other. What a script can do, a bad server can.
+//! Stdio servers and stdio clients: `tollbook connect` on one side of the gateway, and a shell
+//! script on the other. The script also plays a malicious server.
 
 use std::ffi::OsString;
 use std::fs;
@@ -12,19 +12,19 @@ use serde_json::{Value, json};
 
 use crate::node::{Node, tollbook};
 
-/// Between two looks at what goes on; after so many nothing more is expected.
+/// The polling interval, and the number of polls before giving up.
 const LOOK: Duration = Duration::from_millis(20);
 const LOOKS_MAX: usize = 1500;
 const MODE: &str = "\n[programs]\nmode = \"confined\"\nmemory = \"256MiB\"\n";
 
-/// Without a stream for what the server says by itself: it would be a record among those counted.
+/// Denies the stream for server-initiated messages, which would add to the counted records.
 const POLICY: &str = r#"{"version":"1","default":"allow","hide":["hidden"],
     "methods":{"deny":["subscriptions/*"]}}"#;
 
 /// A node with the script as its server, and a grant that may call all but one tool.
 pub(crate) struct Gate {
     pub(crate) node: Node,
-    /// In the command line of whatever the script leaves behind.
+    /// A marker in the command line of every process that the script starts.
     word: String,
 }
 
@@ -41,7 +41,7 @@ impl Gate {
         Self::with("")
     }
 
-    /// A gate with more in its configuration.
+    /// Starts a gateway with `configuration` appended to its settings.
     pub(crate) fn with(configuration: &str) -> Self {
         let node = Node::with(&format!("{MODE}{configuration}"));
         let run: Value = serde_json::from_slice(&fs::read(node.dir.join("run")).unwrap()).unwrap();
@@ -77,7 +77,7 @@ impl Gate {
         client
     }
 
-    /// A client with a grant of its own, who trusts these certificates alone if any are given.
+    /// Starts a client with its own grant. If `roots` is given, it trusts only those certificates.
     pub(crate) fn connect(&self, name: &str, roots: Option<&Path>) -> Client {
         let grant = self.node.json(&[
             "grant", "create", name, "--server", "script", "--policy", "most",
@@ -110,7 +110,7 @@ impl Gate {
         }
     }
 
-    /// How many processes are left of what the script started.
+    /// The number of the script's processes that are still running.
     fn left(&self) -> usize {
         let processes = fs::read_dir("/proc").unwrap().flatten();
         let holds = |line: Vec<u8>| String::from_utf8_lossy(&line).contains(&self.word);
@@ -142,7 +142,7 @@ impl Gate {
 }
 
 impl Client {
-    /// The handshake; its answer.
+    /// Performs the handshake and returns the response to `initialize`.
     pub(crate) fn begin(&mut self) -> Value {
         let params = json!({ "protocolVersion": "2025-11-25", "capabilities": {},
             "clientInfo": { "name": "test", "version": "1" } });
@@ -183,7 +183,7 @@ impl Client {
         text.unwrap_or_else(|| panic!("{answer}")).to_owned()
     }
 
-    /// Closes its end, as clients do.
+    /// Closes stdin, as clients do, and waits for a clean exit.
     fn leave(mut self) {
         self.stdin = None;
         assert!(self.child.wait().unwrap().success());
@@ -200,9 +200,9 @@ fn a_client_and_a_server_that_know_only_stdio_meet_through_the_gate() {
     assert_eq!(client.text("say"), "hello");
     let hidden = client.call("hidden");
     assert_eq!(hidden["error"]["code"], -32_602, "{hidden}");
-    // What is no message for anybody changes nothing.
+    // Server output that is not a valid message for any client is ignored.
     assert_eq!(client.text("rubbish"), "clean");
-    // Each grant has a process of its own, and both go when their clients do.
+    // Each grant has its own process, which ends when its client disconnects.
     let mut other = gate.client("two");
     assert_eq!(other.text("say"), "hello");
     client.leave();
@@ -212,7 +212,7 @@ fn a_client_and_a_server_that_know_only_stdio_meet_through_the_gate() {
     verified(gate.node);
 }
 
-/// As one tries a server from a shell: by a pipe that has everything and closes.
+/// Imitates trying a server from a shell, with a pipe that delivers all input and then closes.
 #[test]
 fn a_client_that_writes_all_at_once_and_goes_gets_all_answers() {
     let gate = Gate::start();
@@ -227,7 +227,7 @@ fn a_client_that_writes_all_at_once_and_goes_gets_all_answers() {
     lines.push(ask(1, "tools/list", &json!({})));
     let call = json!({ "name": "say", "arguments": {} });
     lines.extend((2..6).map(|id| ask(id, "tools/call", &call)));
-    // As Windows writes it, and without an end of the last line.
+    // Windows style: a byte order mark, CRLF, and no final line ending.
     let all = format!("\u{feff}{}", lines.join("\r\n"));
     let mut stdin = client.stdin.take().unwrap();
     stdin.write_all(all.as_bytes()).unwrap();
@@ -245,7 +245,7 @@ fn a_client_that_writes_all_at_once_and_goes_gets_all_answers() {
     verified(gate.node);
 }
 
-/// Its session would be over: programs take silence for an end.
+/// Without a response, a stdio server would consider the session dead.
 #[test]
 fn a_program_that_asks_while_nobody_listens_is_answered() {
     let gate = Gate::start();
@@ -277,7 +277,7 @@ fn a_program_reads_writes_and_signals_nothing_of_the_nodes() {
     verified(gate.node);
 }
 
-/// Files that an editor saves anew, and folders that are made later.
+/// Covers files that an editor replaces on saving, and folders that are created later.
 #[test]
 fn a_program_sees_what_is_made_beside_the_nodes_directory_while_it_runs() {
     let gate = Gate::start();
@@ -295,7 +295,7 @@ fn a_program_sees_what_is_made_beside_the_nodes_directory_while_it_runs() {
     verified(gate.node);
 }
 
-/// In a program that is confined already nobody may mount, as on systems that let nobody do it.
+/// A process inside a sandbox cannot mount, so nesting simulates a system that forbids mounts.
 #[test]
 fn where_the_nodes_directory_cannot_be_hidden_it_cannot_be_read_either() {
     let space = tempfile::TempDir::new().unwrap();
@@ -333,11 +333,11 @@ fn nothing_is_left_of_a_program_that_detaches_itself_and_ignores_signals() {
     let mut client = gate.client("one");
     assert_eq!(client.text("forks"), "forked");
     gate.until("its processes", |gate| gate.left() >= 3);
-    // Its grant ends, and with it all that was started for it.
+    // Revoking the grant ends every process that was started for it.
     gate.node.json(&["grant", "revoke", "one"]);
     gate.until("their end", |gate| gate.left() == 0);
     drop(client);
-    // The same when the node goes without a word.
+    // So does killing the node.
     let mut client = gate.client("two");
     assert_eq!(client.text("forks"), "forked");
     gate.until("its processes", |gate| gate.left() >= 3);
@@ -352,7 +352,7 @@ fn what_a_program_that_fails_has_done_is_told_as_it_is() {
     for tool in ["dies", "eats"] {
         let answer = client.call(tool);
         assert_eq!(answer["error"]["code"], -31_007, "{tool}: {answer}");
-        // The next call finds another process, which `connect` has begun a session with.
+        // The next call reaches a new process, with which `connect` has started a new session.
         assert_eq!(client.text("say"), "hello", "after `{tool}`");
     }
     assert_eq!(
@@ -390,7 +390,7 @@ fn no_program_is_given_the_nodes_directory_to_write_to() {
     }
 }
 
-/// On a small disk of its own, in a namespace: no other test feels it.
+/// Uses a small tmpfs in a private mount namespace, so that other tests are not affected.
 #[test]
 fn a_program_that_fills_the_disk_of_the_book_is_ended() {
     let space = tempfile::TempDir::new().unwrap();
@@ -453,7 +453,7 @@ fn a_credential_of_several_lines_reaches_a_stdio_server_and_not_the_process_log(
     fs::write(&policy, POLICY).unwrap();
     node.json(&["policy", "apply", "most", policy.to_str().unwrap()]);
 
-    // A credential that a header uses keeps its one line.
+    // A credential that is used in a header must be a single line.
     let header = "Authorization: stored:sent";
     node.json(&[
         "server",

@@ -1,4 +1,4 @@
-//! The data plane behind TLS, and what it refuses without.
+//! TLS on the data and admin listeners, and the restrictions that apply without it.
 
 use std::fs;
 use std::path::Path;
@@ -30,7 +30,7 @@ fn clients_are_shown_a_certificate_and_the_new_one_once_there_is_one() {
     let mut client = gate.connect("one", Some(&at("one.pem")));
     assert_eq!(client.begin()["result"]["serverInfo"]["name"], "sh");
     assert_eq!(client.text("say"), "hello");
-    // Who does not trust it sends nothing.
+    // A client that does not trust the certificate sends nothing.
     certify(folder.path(), "two.pem");
     let mut stranger = gate.connect("two", Some(Path::new("/dev/null")));
     assert_eq!(stranger.begin()["error"]["code"], -31_006);
@@ -77,14 +77,14 @@ fn the_admin_plane_is_encrypted_where_that_is_asked_for() {
     let node = Node::with(&format!(
         "[tls]\ncertificate = \"{certificate}\"\nkey = \"{key}\"\nadmin = true\n"
     ));
-    // With the directory its certificate is known, whatever names it has.
+    // With `--dir`, the CLI knows the node's certificate and accepts it for any name.
     let added = node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
     assert_eq!(added["name"], "s");
     let run = fs::read_to_string(node.dir.join("run")).unwrap();
     let run: serde_json::Value = serde_json::from_str(&run).unwrap();
     let admin = run["admin"].as_str().unwrap();
     assert!(admin.starts_with("https://127.0.0.1:"), "{admin}");
-    // By its address alone it must prove itself to this machine's roots.
+    // With only `--addr`, the certificate must chain to the machine's trusted roots.
     let token = node.dir.join("admin.token");
     let mut list = tollbook();
     list.args(["server", "list", "--addr", admin, "--token-file"])

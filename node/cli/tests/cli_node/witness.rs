@@ -1,4 +1,4 @@
-//! The witness over HTTP, as others speak with it: C2SP `tlog-witness`.
+//! Tests of the witness's HTTP protocol, C2SP `tlog-witness`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::node::{Node, text, tollbook};
 
-/// A witness that ends when it is dropped.
+/// A witness process, killed on drop.
 struct Witness {
     child: Child,
     address: String,
@@ -33,12 +33,12 @@ impl Witness {
         Self { child, address }
     }
 
-    /// Status and text of the answer to a request.
+    /// Posts to `/add-checkpoint` and returns the status and body.
     fn ask(&self, request: &str) -> (u16, String) {
         self.send("POST /add-checkpoint", request)
     }
 
-    /// The checkpoint that it signed last of the log with this origin.
+    /// The latest checkpoint that the witness signed for the log ID `origin`.
     fn newest(&self, origin: &str) -> (u16, String) {
         let hash: String = Sha256::digest(origin)
             .iter()
@@ -67,7 +67,7 @@ impl Drop for Witness {
     }
 }
 
-/// Programs stand beside one another.
+/// A command for `tollbook-verify`, which is next to the `tollbook` binary.
 fn verifier() -> Command {
     let program = crate::binary::path();
     Command::new(program.with_file_name("tollbook-verify"))
@@ -98,7 +98,7 @@ fn a_witness_signs_for_whoever_shows_that_the_log_grew() {
         witness.ask(&first.replace("\n\u{2014} ", "\n\u{2014} x")).0,
         403
     );
-    // A log that it does not know, whoever signed.
+    // An unknown log gets 404, regardless of who signed its checkpoint.
     let origin = first.lines().nth(2).unwrap();
     assert_eq!(
         witness.ask(&first.replacen(origin, "other.example", 1)).0,
@@ -116,7 +116,7 @@ fn a_witness_signs_for_whoever_shows_that_the_log_grew() {
     assert_eq!(witness.newest(origin), (200, kept));
     assert_eq!(witness.newest("other.example").0, 404);
 
-    // The log goes on, and its operator asks by itself.
+    // The log grows, and its operator requests a cosignature with `audit attach`.
     let node = Node::serve(dir).stop();
     let policy = text(&made.stdout) + &fs::read_to_string(&trust).unwrap();
     fs::write(dir.join("with.policy"), policy).unwrap();
@@ -135,7 +135,7 @@ fn a_witness_signs_for_whoever_shows_that_the_log_grew() {
     assert!(attached.status.success(), "{attached:?}");
     let note = consistency(&[]);
     assert!(note.contains("\u{2014} w.example "), "{note}");
-    // What only seems to contradict the kept checkpoint is no proof of anything.
+    // A malformed or wrong consistency proof is rejected, but is not evidence of a fork.
     let grown = consistency(&["witnessed.note"]).replacen('\n', "\nAAAA\n", 1);
     assert_eq!(witness.ask(&grown).0, 400);
     let hash = "A".repeat(43);
@@ -143,7 +143,7 @@ fn a_witness_signs_for_whoever_shows_that_the_log_grew() {
     assert_eq!(witness.ask(&grown).0, 422);
 }
 
-/// Runs for a moment, so that the log has a record more of its own.
+/// Starts and stops a node, which appends records that are unique to this copy of the log.
 fn go_on(dir: &Path) {
     drop(Node::serve(dir).stop());
 }
@@ -180,7 +180,7 @@ fn who_asks_for_a_forked_log_is_told_of_the_fork() {
     assert_eq!(forked.status.code(), Some(3), "{said}");
     assert!(said.contains("two histories"), "{said}");
     assert!(!said.contains("try again"), "{said}");
-    // One that has less than was signed is an old copy, or was cut.
+    // A log that is shorter than the witnessed checkpoint is an old or truncated copy.
     go_on(dir);
     go_on(dir);
     go_on(dir);

@@ -43,7 +43,7 @@ fn a_lost_first_node_starts_no_second_cluster_and_needs_a_join_token() {
     second.spawn(|_| ());
     third.start();
     first.await_log("has already admitted the 3 nodes");
-    // Removal does not give the secret's place back: the removed node knew the secret.
+    // Removing a node does not let the secret admit it again, since the removed node knows it.
     assert_eq!(third.run("cluster remove n0").code, 0);
     third.await_healthy();
     first.spawn(|_| ());
@@ -68,7 +68,7 @@ fn only_a_listed_node_with_the_secret_is_admitted() {
         "has not joined its cluster yet",
     );
     stranger.stop();
-    // A restart while it waits loses nothing.
+    // Restarting a node that is waiting for its cluster loses nothing.
     first.spawn(|_| ());
     let mut second = Machine::member(1, &ports[..2], SECRET);
     second.start();

@@ -39,7 +39,7 @@ impl Ca {
         self.0.pem()
     }
 
-    /// A certificate that ends in `days` days, a year after its start.
+    /// A certificate that is valid for one year and expires in `days` days.
     pub(crate) fn issue(&self, names: &[&str], days: i64) -> Issued {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         self.sign(CertificateParams::new(names).unwrap(), days)
@@ -64,7 +64,8 @@ impl Ca {
         Issued { certificate, key }
     }
 
-    /// The data listener's answer to a request for `host`, over TLS for `name`.
+    /// Sends a request for `host` to the data listener, over TLS for `name`. Returns the status
+    /// line.
     pub(crate) fn request(
         &self,
         machine: &Machine,

@@ -39,13 +39,13 @@ fn show_names_the_source_of_each_value_that_the_node_uses() {
             (&json!(value), &json!(source))
         );
     }
-    // Stopped, the files are read: also the one that only `serve` was told of.
+    // For a stopped node, the files are read, including the one that was only passed to `serve`.
     machine.stop();
     assert_eq!(
         setting(&machine, "limits.headers")["source"],
         format!("{site}:7")
     );
-    // What the first start was given was not copied into the data directory.
+    // The settings of the first start were not copied into the data directory.
     machine.configure("");
     assert_eq!(setting(&machine, "limits.body_bytes")["source"], "default");
 }
@@ -62,7 +62,7 @@ fn a_reload_takes_effect_without_a_restart() {
     let changed = json!(["http.allowed_hosts", "log.level", "deadlines.head"]);
     assert_eq!(machine.json("config reload")["changed"], changed);
     assert!(machine.allows_host("mcp.example"));
-    // An idle connection was kept for 30 s before.
+    // The new timeout applies. Before the reload, an idle connection stayed open for 30 s.
     let mut idle = machine.connect("data");
     idle.set_read_timeout(Some(Duration::from_secs(20)))
         .unwrap();

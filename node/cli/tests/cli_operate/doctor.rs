@@ -1,4 +1,4 @@
-//! `status` and `doctor`: nothing on a healthy cluster, and each planted fault by name.
+//! `status` and `doctor` report nothing on a healthy cluster, and name each planted fault.
 
 use std::fs::{self, File, Permissions};
 use std::io::Read as _;
@@ -15,7 +15,7 @@ use tollbook_upstream::clock::Clock;
 use crate::certificates::Ca;
 use crate::machine::{Machine, assert_has, eventually, ran};
 
-/// Waits until `doctor` finds something in this check, with these words, and nothing in any other.
+/// Waits until `doctor` reports findings that contain `parts`, all of them from `check`.
 #[track_caller]
 fn assert_finds(machine: &Machine, check: &str, parts: &[&str]) {
     eventually(|| {
@@ -184,7 +184,7 @@ fn faults_of_upstream_servers() {
 #[test]
 fn faults_of_the_disk() {
     let mut machine = Machine::serving("");
-    // A day's records of a third of the free space. The file is sparse, so it uses none.
+    // Simulate a day's records that take a third of the free space, using a sparse file.
     let disk = rustix::fs::statvfs(machine.dir()).unwrap();
     let grown = machine.path("data/log/seg/planted");
     File::create(&grown)
@@ -268,7 +268,7 @@ fn the_bundle_has_reports_and_no_secret() {
     machine.json("server add s --url http://127.0.0.1:9/mcp?key=query-canary");
     let grant = machine.json("grant create g --server s");
     let token = grant["token"].as_str().unwrap();
-    // A client that has its token in the wrong place, which the log then quotes.
+    // A client sends its token as the host name, so the process log quotes it.
     ca.request(&machine, "a.example", token).unwrap();
     let bundle = machine.path("support.tar.gz");
     assert_eq!(machine.run(&format!("doctor --bundle {bundle}")).code, 3);

@@ -24,7 +24,7 @@ pub(crate) struct Machine {
     child: Option<Child>,
 }
 
-/// A command that has ended.
+/// The result of a finished command.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) code: i32,
@@ -37,7 +37,7 @@ pub(crate) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "no `{part}` in: {text}");
 }
 
-/// Tries until `attempt` succeeds; its last error is the failure.
+/// Retries until `attempt` succeeds. Panics with its last error after 60 seconds.
 #[track_caller]
 pub(crate) fn eventually(mut attempt: impl FnMut() -> Result<(), String>) {
     let began = Instant::now();
@@ -92,14 +92,14 @@ impl Machine {
         }
     }
 
-    /// A single node that is not started yet. Its own settings begin at line 5.
+    /// A single node that is not started yet. Additional settings begin at line 5 of its file.
     pub(crate) fn new() -> Self {
         let machine = Self::with_peer_port(0);
         machine.configure("");
         machine
     }
 
-    /// A single node that serves.
+    /// A single running node.
     pub(crate) fn serving(settings: &str) -> Self {
         let mut machine = Self::new();
         machine.configure(settings);
@@ -163,7 +163,7 @@ impl Machine {
         command
     }
 
-    /// Starts the process with a new log, and does not wait for it.
+    /// Starts the process with an empty process log, and does not wait for it.
     pub(crate) fn spawn(&mut self, prepare: impl FnOnce(&mut Command)) {
         self.kill();
         let mut command = self.serve();
@@ -209,7 +209,7 @@ impl Machine {
         Pid::from_child(self.child.as_ref().unwrap())
     }
 
-    /// Stops it in good order.
+    /// Stops the node gracefully.
     pub(crate) fn stop(&mut self) {
         kill_process(self.pid(), Signal::TERM).unwrap();
         let status = self.child.take().unwrap().wait().unwrap();
@@ -231,7 +231,7 @@ impl Machine {
             .arg(self.dir()))
     }
 
-    /// The JSON that a command prints, whatever it exits with.
+    /// The JSON that a command prints, regardless of its exit code.
     pub(crate) fn json(&self, arguments: &str) -> Value {
         let ran = self.run(&format!("{arguments} --output json"));
         serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{arguments}: {ran:?}"))
@@ -269,7 +269,8 @@ pub(crate) fn request_for(host: &str) -> String {
     format!("GET /nothing HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")
 }
 
-/// Of the answer to [`request_for`]: the host is checked before the path.
+/// Whether the response to [`request_for`] shows an allowed host. The host is checked before the
+/// path, so 404 means allowed.
 pub(crate) fn is_allowed(answer: &str) -> bool {
     let status = answer.split(' ').nth(1).unwrap_or_default();
     assert!(["403", "404"].contains(&status), "{answer}");

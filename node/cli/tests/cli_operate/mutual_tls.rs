@@ -125,7 +125,7 @@ fn a_bound_token_works_only_with_its_certificate() {
         assert!(!response.contains("200 OK"), "{response}");
         await_record(&machine, reason);
     }
-    // No proxy is trusted.
+    // No proxy is trusted, so `X-Forwarded-For` is ignored.
     machine.json("grant bind free --network 192.0.2.0/24");
     let forged = format!("{free}\r\nX-Forwarded-For: 192.0.2.1");
     assert_has(

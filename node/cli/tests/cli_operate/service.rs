@@ -1,4 +1,4 @@
-//! What a service manager and a package rely on.
+//! Behaviour that service managers and packages rely on.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -27,7 +27,7 @@ fn systemd_is_told_of_the_start_of_progress_and_of_the_stop() {
         }
     };
     machine.spawn(|serve| {
-        // The watchdog is for one process, which only the shell knows before it starts the node.
+        // `WATCHDOG_PID` must be the node's PID, so a shell sets it to its own and then execs.
         let mut shell = std::process::Command::new("sh");
         shell.args(["-c", "WATCHDOG_PID=$$ exec \"$@\"", "sh"]);
         shell.arg(serve.get_program()).args(serve.get_args());
@@ -78,9 +78,9 @@ fn init_takes_a_new_volume_and_never_a_directory_with_other_content() {
     fs::create_dir_all(machine.dir().join("lost+found")).unwrap();
     machine.start();
     machine.stop();
-    // Without its own file this is a damaged node, and not a new one.
+    // Without `tollbook.toml`, this is a damaged data directory, not a new one.
     fs::remove_file(machine.dir().join("tollbook.toml")).unwrap();
-    // Also with nothing but its keys left, as in the middle of a restore by hand.
+    // That holds even if only the keys are left, as in the middle of a manual restore.
     for folder in ["db", "log"] {
         fs::remove_dir_all(machine.dir().join(folder)).unwrap();
     }

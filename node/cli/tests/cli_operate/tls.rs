@@ -1,4 +1,4 @@
-//! Certificate files as people have them, names in certificates, and private CAs.
+//! Real-world certificate files, names in certificates, and private CAs.
 
 use serde_json::json;
 
@@ -141,7 +141,7 @@ fn a_good_certificate_is_never_replaced_by_one_that_clients_reject() {
     machine.configure(&with_admin(
         ca.issue(&["a.example"], -1).install(&machine, "tls"),
     ));
-    // An expired one is reported, and the node still starts: its cluster may need it.
+    // An expired certificate is reported, but the node starts, since its cluster may need it.
     machine.start();
     assert_has(&machine.log(), "tls.pem` expired on 20");
     assert_eq!(machine.run("config check").code, 2);
@@ -179,7 +179,7 @@ fn a_server_is_trusted_by_its_own_ca_alone() {
     assert_eq!((added.code, &*added.stderr), (0, ""));
     let own = machine.json("server show own");
     assert_eq!((&own["tools"], &own["ca"]), (&json!(1), &json!(ca.pem())));
-    // The same address without that CA gets neither its trust nor its open connection.
+    // A server at the same address without that CA shares neither its trust nor its connection.
     let added = machine.run(&format!("server add plain --url {url}"));
     assert_has(&added.stderr, "issuer of its certificate is not trusted");
     assert_has(&added.stderr, "--server-ca-file");

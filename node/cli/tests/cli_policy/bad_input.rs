@@ -1,4 +1,4 @@
-//! Files that are no policies, no calls and no cases: an error that says so, in bounded time.
+//! Files that are not policies, calls or test cases must give a clear error in bounded time.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::{code, data, run, stderr, stdout};
 
-/// A file of every kind that nobody wants, with its name.
+/// Creates one bad file of each kind. Returns their names and paths.
 fn files(space: &Path) -> Vec<(&'static str, PathBuf)> {
     let mut made = Vec::new();
     let mut make = |name: &'static str, bytes: &[u8]| {
@@ -28,7 +28,7 @@ fn files(space: &Path) -> Vec<(&'static str, PathBuf)> {
     let mut file = File::create(&huge).unwrap();
     file.write_all(b"{\"version\":\"1\",\"policy\":\"\",\"description\":\"")
         .unwrap();
-    // 100 MB of a character that any bound on bytes cuts.
+    // 100 MB of a two-byte character, so that a size limit cuts one in half.
     let piece = "é".repeat(500_000);
     for _ in 0..100 {
         file.write_all(piece.as_bytes()).unwrap();
@@ -42,7 +42,7 @@ fn files(space: &Path) -> Vec<(&'static str, PathBuf)> {
     made
 }
 
-/// No panic, no silence, and the exit code of something that was refused.
+/// Asserts a failure exit code and a short error message, without a panic.
 fn refused(output: &Output, what: &str) {
     let said = stderr(output);
     assert!(

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::{code, run, stderr, stdout};
 
 const SECRET: &str = "Zq8mK2vX9pL4wR7tY1nB5cD3";
-/// Each client's file, and the member that has its servers.
+/// Each client's file, and the field that lists its servers.
 const FILES: [(&str, &str); 6] = [
     (".mcp.json", "mcpServers"),
     (".cursor/mcp.json", "mcpServers"),
@@ -19,7 +19,7 @@ const FILES: [(&str, &str); 6] = [
     (".zed/settings.json", "context_servers"),
     (".codex/config.toml", "mcp_servers"),
 ];
-/// An entry as a URL or a command line, and the findings beside `bypass`. `SECRET` is replaced.
+/// An entry (a URL or a command line), and its findings other than `bypass`. `SECRET` is replaced.
 const PLANTED: [(&str, &str); 22] = [
     ("https://mcp.example/", ""),
     ("https://gateway.example.evil.example/mcp/", ""),

@@ -1,4 +1,4 @@
-//! `policy fmt` writes files in their place, wholly or not at all.
+//! `policy fmt` replaces files atomically.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
@@ -51,7 +51,7 @@ fn a_file_is_replaced_once_with_its_permissions_and_its_digest() {
         text.contains("\"\\u0079\"") && text.contains("1e1"),
         "as written: {text}"
     );
-    // What is laid out already is not written again.
+    // A file that is already formatted is not rewritten.
     let again = run(&["policy", "fmt", file.to_str().unwrap()]);
     assert_eq!(stderr(&again), "0 changed, 1 already formatted\n");
     assert_eq!(fs::metadata(&file).unwrap().ino(), metadata.ino());
@@ -91,7 +91,7 @@ fn checking_and_errors_leave_every_file_as_it_was() {
     let output = run(&["policy", "fmt", "--check", &loose, &errors]);
     assert_eq!(code(&output), 3);
     assert_eq!(fs::read(&loose).unwrap(), before("loose.json"));
-    // One with errors stops no other.
+    // A file with errors does not prevent formatting the others.
     let output = run(&["policy", "fmt", &errors, &loose]);
     assert_eq!(code(&output), 3);
     assert!(
@@ -105,7 +105,7 @@ fn checking_and_errors_leave_every_file_as_it_was() {
 
 #[test]
 fn a_folder_that_takes_no_file_leaves_the_old_one() {
-    // Nothing can be made there, not even by the superuser.
+    // No file can be created there, not even by root.
     let output = run(&["policy", "fmt", "/proc/self/status"]);
     assert_ne!(code(&output), 0);
     let space = TempDir::new().unwrap();
@@ -114,7 +114,7 @@ fn a_folder_that_takes_no_file_leaves_the_old_one() {
     fs::set_permissions(space.path(), fs::Permissions::from_mode(0o555)).unwrap();
     let output = run(&["policy", "fmt", file.to_str().unwrap()]);
     fs::set_permissions(space.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    // The superuser may write there all the same.
+    // Root can write there despite the mode.
     if code(&output) != 0 {
         assert_eq!(code(&output), 1);
         assert!(

@@ -1,5 +1,5 @@
-//! The commands that policies are written with, as a person runs them: the real program, its output
-//! and what it exits with.
+//! Tests of the commands for writing policies. They run the real binary and check its output and
+//! exit code.
 #![expect(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -44,7 +44,7 @@ fn run_with(arguments: &[&str], input: &[u8]) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // A program that does not want all of it is no failure of the test.
+    // The command may exit without reading all of the input.
     drop(child.stdin.take().unwrap().write_all(input));
     child.wait_with_output().unwrap()
 }
@@ -68,7 +68,8 @@ fn data(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// Each `NAME.cmd` of a folder, run there, exits and prints as `NAME.txt` says.
+/// Runs each `NAME.cmd` in `folder` and compares its exit code and output with `NAME.txt`. Returns
+/// the number of cases.
 fn every_command_of(folder: &str) -> usize {
     let mut cases = 0;
     for entry in fs::read_dir(data(folder)).unwrap() {
@@ -101,7 +102,7 @@ fn every_command_of(folder: &str) -> usize {
     cases
 }
 
-/// A digest is another's business: all that is checked here is that one is there.
+/// Masks digests. Their values are tested elsewhere; here they only need to be present.
 fn without_digests(text: &str) -> String {
     let mut shown = String::new();
     for word in text.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {

@@ -1,5 +1,5 @@
-//! The schema that editors use says what the checker says: the same fields, the same operators, and
-//! the same verdict on the structure of every policy of the corpora.
+//! The JSON Schema for editors must agree with the policy checker: on fields, on operators, and on
+//! whether each policy in the corpora is structurally valid.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,8 +17,8 @@ fn schema() -> Value {
     serde_json::from_str(&stdout(&output)).unwrap()
 }
 
-/// A validator of the part of JSON Schema 2020-12 that the schema uses. It knows no other keyword.
-/// (`make peers` holds the schema to a whole validator.)
+/// A validator for only the JSON Schema 2020-12 keywords that the schema uses. `make peers` checks
+/// the schema with a complete validator.
 fn is_valid(root: &Value, schema: &Value, value: &Value) -> bool {
     let keywords = schema.as_object().unwrap().iter();
     keywords.into_iter().all(|(keyword, wanted)| {
@@ -44,7 +44,7 @@ fn is_valid(root: &Value, schema: &Value, value: &Value) -> bool {
     })
 }
 
-/// A keyword's value, and what it stands in.
+/// A keyword's value, with its enclosing schema and the root schema.
 struct At<'s> {
     root: &'s Value,
     schema: &'s Value,
@@ -174,7 +174,7 @@ fn is_type(name: &str, value: &Value) -> bool {
     }
 }
 
-/// Every text of the corpora that is JSON, with what the checker finds.
+/// Every corpus policy that is valid JSON, with the checker's errors.
 fn corpus() -> Vec<(Value, Vec<Finding>)> {
     let folder = data("").join("../../../policy/tests/corpus");
     let mut texts = Vec::new();
@@ -187,7 +187,7 @@ fn corpus() -> Vec<(Value, Vec<Finding>)> {
             continue;
         }
         for row in fs::read_to_string(path).unwrap().lines() {
-            // As it is written: a number too large for ours must reach the checker.
+            // Keep the raw text, so that out-of-range numbers reach the checker unchanged.
             let row: std::collections::BTreeMap<String, Box<serde_json::value::RawValue>> =
                 serde_json::from_str(row).unwrap();
             let text = row
@@ -204,7 +204,7 @@ fn corpus() -> Vec<(Value, Vec<Finding>)> {
     texts.into_iter().filter_map(read).collect()
 }
 
-/// All errors.
+/// The checker's errors for a policy.
 fn found(text: &str) -> Vec<Finding> {
     let all = check(text).err().unwrap_or_default();
     let errors = all
@@ -213,8 +213,8 @@ fn found(text: &str) -> Vec<Finding> {
     errors.collect()
 }
 
-/// What the structure does not show: keys given twice, texts and numbers that are read in two ways,
-/// patterns, addresses, two limits on one counter.
+/// Errors that a schema cannot detect: duplicate keys, ambiguous strings and numbers, invalid
+/// patterns and addresses, and two limits on one counter.
 const BEYOND_STRUCTURE: [&str; 7] = [
     "TB-POL-001",
     "TB-POL-005",
@@ -245,7 +245,7 @@ fn what_loads_is_valid_and_what_is_built_wrongly_is_not() {
     assert!(loaded > 150 && refused > 25, "{loaded} {refused}");
 }
 
-/// What stands in backticks in the help of a finding, or else in its message.
+/// The words in backticks in a finding's help text, or else in its message.
 fn words(finding: &Finding) -> BTreeSet<String> {
     let text = finding.help.as_ref().unwrap_or(&finding.message);
     let quoted = text.split('`').skip(1).step_by(2);
@@ -260,7 +260,7 @@ fn only(text: &str, code: &str) -> Finding {
         .clone()
 }
 
-/// Where the schema describes an object, and a policy with a field there that nobody knows.
+/// The pointer to each object's schema, and a policy with an unknown field in that object.
 const OBJECTS: [(&str, &str); 9] = [
     ("", r#"{"version":"1","zzzzzzzz":1}"#),
     (
@@ -303,7 +303,7 @@ fn the_schema_knows_the_fields_that_the_checker_knows() {
         let fields = object["properties"].as_object().unwrap();
         let fields: BTreeSet<String> = fields.keys().cloned().collect();
         if pointer == "/$defs/star" {
-            // Under `*` there is no `deny` and no `only`: those have an error of their own.
+            // `deny` and `only` are not allowed under `*`, and have their own error there.
             let tool = schema["$defs"]["tool"]["properties"].as_object().unwrap();
             let tool: BTreeSet<String> = tool.keys().cloned().collect();
             let missing: Vec<_> = tool.difference(&fields).collect();
@@ -343,7 +343,7 @@ fn the_schema_knows_the_operators_and_words_that_the_checker_knows() {
         .map(str::to_owned)
         .collect();
     assert_eq!(listed("/$defs/condition/properties/op/oneOf"), operators);
-    // Each operator says what its `value` may be, and once.
+    // Each operator has exactly one branch that constrains its `value`.
     let branches = schema["$defs"]["condition"]["allOf"].as_array().unwrap();
     let mut typed: Vec<String> = branches
         .iter()
@@ -382,7 +382,7 @@ fn the_schema_knows_the_operators_and_words_that_the_checker_knows() {
         for word in listed(pointer) {
             assert!(told.contains(&word), "{pointer} {word}: {finding}");
         }
-        // And none more: what is given, what it is for, and the words.
+        // The message quotes nothing but the given value, the field's name and the allowed words.
         let quoted = finding.message.matches('`').count() / 2;
         let names = finding
             .message

@@ -1,4 +1,4 @@
-//! `eval --trace`, `test` and `diff`, where a golden file says too little.
+//! Tests of `eval --trace`, `test` and `diff` that golden files cannot express.
 
 use std::fs;
 
@@ -136,7 +136,7 @@ fn results_are_written_as_xml_that_a_parser_reads() {
     );
 }
 
-/// Reads the XML that we write, strictly; gives the names of all elements.
+/// Strictly parses the XML that `--junit` writes. Returns the names of all elements.
 fn well_formed(xml: &str) -> Vec<String> {
     let mut rest = xml
         .strip_prefix("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n")
@@ -208,7 +208,7 @@ fn coverage_is_demanded_only_where_it_is_asked_for() {
         "--require-coverage",
     ]);
     assert_eq!(code(&whole), 0, "{}", stdout(&whole));
-    // Two files of one policy cover it together.
+    // Two test files for one policy share one coverage report.
     let output = run(&["policy", "test", one, one, "--output", "json"]);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(report["coverage"].as_array().unwrap().len(), 1);

@@ -14,7 +14,7 @@ use tollbook_policy::{Counters, Policy, Verdict, check};
 mod binary;
 mod reference;
 
-/// For one page's commands; a hang is a failure.
+/// The timeout for one page's commands, so that a hang fails the test.
 const SECONDS: &str = "240";
 /// The page that only `make peers` runs.
 const NEEDS_NPM: &str = "docs/tutorials/protect-a-server.md";
@@ -160,7 +160,7 @@ fn the_policies_of_the_policy_page_load_and_judge_as_it_says() {
     assert!(judged > 40, "the page has examples");
 }
 
-/// One line: verdict, rule or `-`, tool, arguments.
+/// Checks one example line: decision, rule or `-`, tool and arguments.
 fn judge(policy: &Policy, counters: &mut Counters, line: &str) {
     let (verdict, rest) = line.split_once(' ').expect("a verdict");
     let (rule, rest) = rest.trim_start().split_once(' ').expect("a rule or `-`");

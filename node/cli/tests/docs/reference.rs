@@ -33,12 +33,12 @@ fn tables(text: &str) -> Vec<Table> {
     tables
 }
 
-/// What stands between backticks.
+/// The spans between backticks.
 fn codes(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 
-/// The page's defaults, read as a configuration, are the defaults.
+/// The documented defaults, parsed as a configuration, must equal the real defaults.
 #[test]
 fn the_page_of_settings_has_each_key_with_its_default_and_no_other() {
     let page = page("docs/reference/configuration.md");
@@ -72,7 +72,7 @@ fn the_page_of_settings_has_each_key_with_its_default_and_no_other() {
         "docs/reference/configuration.md names these keys"
     );
     assert_eq!(named.len(), keys.len(), "each key has one row");
-    // What `init` and `join` decide has no default.
+    // The settings that `init` and `join` write have no default.
     let given = |name: &str| match name {
         "TOLLBOOK_NODE_ID" => Some("1".into()),
         "TOLLBOOK_CLUSTER_ORIGIN" => Some("log".into()),
@@ -119,7 +119,7 @@ fn collect_codes(folder: &Path, codes: &mut BTreeSet<String>) {
     }
 }
 
-/// `TB-` and what follows, where that is a whole code.
+/// The complete `TB-` codes in `text`.
 fn codes_of(text: &str) -> Vec<String> {
     let code = |rest: &str| {
         let end = rest

@@ -1,4 +1,4 @@
-//! The book of a node that stopped in good order.
+//! The audit log of a node that stopped gracefully.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -73,8 +73,8 @@ async fn a_book_closed_in_good_order_is_valid_and_no_flipped_byte_of_it_passes()
     let segments = std::fs::read_dir(dir.join("log/seg")).unwrap();
     for segment in segments.map(|entry| entry.unwrap().path()) {
         let good = std::fs::read(&segment).unwrap();
-        // One bit of every 61st byte, so that each field of a header and each part of a record is
-        // met in some frame; the audit crate's own test flips every bit.
+        // Flip one bit of every 61st byte, which hits each header field and each part of a record
+        // in some frame. The audit crate's own test flips every bit.
         for at in (0..good.len()).step_by(61) {
             let mut bad = good.clone();
             bad[at] ^= 1 << (at % 8);

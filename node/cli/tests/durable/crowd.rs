@@ -1,4 +1,4 @@
-//! Many calls at once: a limit is met exactly, a revocation is final.
+//! Concurrent calls: a limit is enforced exactly, and a revocation is final.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -97,7 +97,8 @@ async fn after_a_revocation_is_acknowledged_no_intent_of_its_grant_commits() {
                 let mut line = Line::open(&endpoint, &token).unwrap();
                 let mut after = 0;
                 for turn in 0.. {
-                    // Read before the call: what begins after the acknowledgement gets 401.
+                    // Read before the call: any call that starts after the acknowledgement must get
+                    // 401.
                     let late = revoked.load(Ordering::SeqCst);
                     let seen = line
                         .call("echo", ARGUMENTS, client * 1_000_000 + turn)
@@ -126,8 +127,8 @@ async fn after_a_revocation_is_acknowledged_no_intent_of_its_grant_commits() {
     for client in clients {
         client.await.unwrap();
     }
-    // Every client has its answers, so every call has ended: what reached the server did so
-    // under an intent that is older than the revocation.
+    // All clients have finished, so no call is in flight. Every call that reached the server must
+    // have an intent that precedes the revocation.
     let reached = trial.sample.calls("echo");
     trial.stop().await;
 

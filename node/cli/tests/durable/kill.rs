@@ -1,5 +1,5 @@
-//! `kill -9` under load, fifty times on one directory: real processes, a real server that
-//! remembers what it saw, and a book that must account for all of it.
+//! Sends `kill -9` to a real node under load, fifty times on one data directory. The audit log must
+//! account for every call that the server saw.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -21,11 +21,11 @@ use crate::line::{Line, traceparent};
 
 const KILLS: u64 = 50;
 const CLIENTS: u64 = 8;
-/// Answers that a turn waits for before it kills.
+/// The minimum number of responses to wait for before each kill.
 const ANSWERS: u64 = 60;
 
-/// A server that answers every call and remembers when it saw which. The sample server counts, but
-/// does not remember calls one by one.
+/// A server that responds to every call and records when each one arrived. The sample server only
+/// counts calls.
 struct Witness {
     address: SocketAddr,
     seen: Arc<Mutex<BTreeMap<String, u64>>>,
@@ -47,7 +47,7 @@ impl Witness {
     }
 }
 
-/// Until the peer closes the connection.
+/// Serves one connection until the peer closes it.
 fn serve(stream: TcpStream, seen: &Mutex<BTreeMap<String, u64>>) -> Option<()> {
     let mut writer = stream.try_clone().ok()?;
     let mut reader = BufReader::new(stream);
@@ -72,7 +72,7 @@ fn serve(stream: TcpStream, seen: &Mutex<BTreeMap<String, u64>>) -> Option<()> {
         }
         let mut body = vec![0; length];
         reader.read_exact(&mut body).ok()?;
-        // The gate's own questions for the tools are no calls.
+        // Ignore the gateway's own requests for the tool list.
         String::from_utf8_lossy(&body).find("tools/call")?;
         let before = seen
             .lock()
@@ -95,10 +95,10 @@ fn serve(stream: TcpStream, seen: &Mutex<BTreeMap<String, u64>>) -> Option<()> {
     }
 }
 
-/// A gate as a process.
+/// A gateway process.
 struct Gate {
     child: Child,
-    // Held open: a node that logs to nobody must not be stopped by it.
+    // Drains stderr, so that the node never blocks on its process log.
     _stderr: std::thread::JoinHandle<()>,
 }
 
@@ -158,7 +158,7 @@ fn fifty_kills_lose_nothing_and_forward_nothing_without_its_intent() {
     let frames = home.path().join("frames");
     let at = dir.to_str().unwrap();
     let witness = Witness::start();
-    // The data plane's port stays, so that the endpoint does.
+    // Use a fixed data port, so that the endpoint survives restarts.
     let port = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -182,7 +182,7 @@ fn fifty_kills_lose_nothing_and_forward_nothing_without_its_intent() {
     let mut answered = BTreeMap::new();
     for turn in 0..KILLS {
         let gate = Gate::start(&dir, &frames);
-        // Half are killed in the middle of calls, half between them.
+        // Half of the kills happen during calls, and half between them.
         let amid = turn % 2 == 0;
         let count = ANSWERS + turn % 7 * 5;
         answered.extend(load(&endpoint, &token, &next, count, gate, amid));
@@ -196,7 +196,7 @@ fn fifty_kills_lose_nothing_and_forward_nothing_without_its_intent() {
     account_for(&dir, &frames, &witness, &answered);
 }
 
-/// One server, policy and grant; gives endpoint and token.
+/// Creates a server, a policy and a grant. Returns the endpoint and token.
 fn set_up(home: &Path, at: &str, witness: &Witness) -> (String, String) {
     let policy: PathBuf = home.join("policy.json");
     let text = r#"{"version":"1","default":"deny","tools":{
@@ -222,9 +222,9 @@ fn set_up(home: &Path, at: &str, witness: &Witness) -> (String, String) {
     (text("endpoint"), text("token"))
 }
 
-/// Calls from several clients until `count` answers have come; then kills the gate: `amid` calls
-/// that are on their way, or after the last of them has its answer. Gives the answers: by call,
-/// whether it was denied.
+/// Makes calls from several clients until `count` responses have arrived, then kills the gateway:
+/// with calls in flight if `amid`, or else after the last response. Returns whether each answered
+/// call was denied.
 fn load(
     endpoint: &str,
     token: &str,
@@ -246,7 +246,7 @@ fn load(
                 while !stop.load(Ordering::SeqCst) {
                     let trace = next.fetch_add(1, Ordering::SeqCst);
                     let arguments = format!(r#"{{"n":{}}}"#, trace % 4);
-                    // A broken line is a call that hung when the gate died.
+                    // A broken connection means that the call was in flight when the gateway died.
                     let Ok(seen) = line.call("note", &arguments, trace) else {
                         return;
                     };
@@ -276,7 +276,7 @@ fn load(
     answers.into_inner().unwrap()
 }
 
-/// Holds the book against what was seen outside.
+/// Compares the audit log with what the server and the clients saw.
 fn account_for(dir: &Path, frames: &Path, witness: &Witness, answered: &BTreeMap<u64, bool>) {
     assert_eq!(verdict(dir), "valid");
     let all = records(dir);
@@ -337,7 +337,7 @@ fn account_for(dir: &Path, frames: &Path, witness: &Witness, answered: &BTreeMap
     check_frames(dir, frames);
 }
 
-/// Every frame that was reported at apply stands in the segments exactly once.
+/// Checks that every frame that was reported when applied is in the segments exactly once.
 fn check_frames(dir: &Path, reported: &Path) {
     let mut in_book: BTreeMap<u64, String> = BTreeMap::new();
     for first in segments(dir).unwrap() {
@@ -351,7 +351,7 @@ fn check_frames(dir: &Path, reported: &Path) {
     }
     let mut count = 0;
     for line in std::fs::read_to_string(reported).unwrap().lines() {
-        // A kill may have cut the last line of its time short.
+        // A kill may have truncated the last line that its process wrote.
         let mut parts = line.split(' ');
         let (Some(number), Some(_first), Some(hash)) = (parts.next(), parts.next(), parts.next())
         else {

@@ -1,4 +1,4 @@
-//! One blocking connection to a gate, one call at a time.
+//! A blocking connection to a gateway, with one call at a time.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// What came back.
+/// A response.
 #[derive(Debug)]
 pub(crate) struct Seen {
     pub(crate) status: u16,
@@ -21,7 +21,7 @@ impl Seen {
             .unwrap_or_default()
     }
 
-    /// The server's own result.
+    /// Whether this is a successful result from the server.
     pub(crate) fn is_result(&self) -> bool {
         self.status == 200
             && self.body["result"].is_object()
@@ -58,7 +58,7 @@ impl Line {
         })
     }
 
-    /// Calls a tool; `trace` finds the call again in the book and at the server.
+    /// Calls a tool. `trace` identifies the call in the audit log and at the server.
     pub(crate) fn call(&mut self, tool: &str, arguments: &str, trace: u64) -> io::Result<Seen> {
         let meta = r#"{"io.modelcontextprotocol/protocolVersion":"2026-07-28",
             "io.modelcontextprotocol/clientCapabilities":{}}"#;
@@ -112,7 +112,7 @@ impl Line {
     }
 }
 
-/// A W3C trace parent that names one call.
+/// A W3C `traceparent` that identifies one call.
 pub(crate) fn traceparent(trace: u64) -> String {
     format!("00-{:032x}-{:016x}-01", u128::from(trace) + 1, trace + 1)
 }

@@ -1,4 +1,4 @@
-//! What must hold of quota, grants and book while calls come in crowds and processes die.
+//! Invariants of quotas, grants and the audit log under concurrent calls and process crashes.
 
 #[path = "../binary/mod.rs"]
 mod binary;

@@ -1,4 +1,4 @@
-//! Who signs the book: a lone node with both its keys, never with another's.
+//! Checkpoint signing: a single node signs with both the log key and its own node key.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -30,8 +30,8 @@ async fn lived(dir: &Dir, config: &Config) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// The newest note covers the book, and counts for who asks for the log's signature, as the node's
-/// own trust file does, and for who asks for the node's as well.
+/// Checks that the latest checkpoint covers the whole audit log, and satisfies two trust policies:
+/// the node's own, which needs the log's signature, and one that also needs the node's.
 fn check_signed(dir: &Dir) {
     let text = std::fs::read(dir.log().join("checkpoint")).unwrap();
     let note = Note::parse(&text).unwrap();
@@ -58,12 +58,12 @@ async fn a_lone_nodes_notes_carry_both_its_signatures() {
     let trusted = std::fs::read(dir.trust_policy()).unwrap();
     lived(&dir, &config).await.unwrap();
     check_signed(&dir);
-    // What was given away before the first start still is the node's.
+    // A trust file that was handed out before the first start is still valid.
     assert_eq!(std::fs::read(dir.trust_policy()).unwrap(), trusted);
     let genesis = records(dir.root()).swap_remove(0).to_string();
     let key = dir.node_key().unwrap().verifier().to_string();
     assert!(genesis.contains(&key), "{genesis}");
-    // A note that is lost is made again.
+    // A lost checkpoint is recreated.
     std::fs::remove_file(dir.log().join("checkpoint")).unwrap();
     lived(&dir, &config).await.unwrap();
     check_signed(&dir);
@@ -89,8 +89,8 @@ async fn a_node_that_has_diverged_does_not_start() {
     );
 }
 
-/// A directory as the program made it before nodes cosigned: no key of the node, in the files and
-/// in the membership.
+/// Uses a data directory from before nodes cosigned, with no node key in its files or in the
+/// membership.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_an_earlier_program_is_told_the_nodes_key() {
     let home = tempfile::tempdir().unwrap();

@@ -13,7 +13,7 @@ use crate::gate::Gate;
 use crate::upstream::{Act, Fake, Heard, json as json_reply};
 
 const POLICY: &str = include_str!("../way/policy.json");
-/// Tools of that policy, and one that it does not name, each with an argument that it looks at.
+/// That policy's tools and one that it does not list, each with an argument that it checks.
 const TOOLS: [(&str, &str); 9] = [
     ("echo", "text"),
     ("create_issue", "labels"),
@@ -30,7 +30,7 @@ const VALUES: &str = r##"0|1|7|100|101|-1|1.0|1e2|1E-2|9007199254740993|"5"|null
 |[ "a" , "pro\u0064" ]|"#bot-test"|"\u0023bot-test"|"https://docs.acme.com/a"|"http://evil.example"
 |"é\n\"\\\ud83d\ude00"|{"name":"s_echo","arguments":{}}|{"a":1,"a":2}|"\ud800""##;
 
-/// Calls of one grant. Many more would exceed its budget of rejected requests.
+/// Calls per grant. Many more would exceed its budget of rejected requests.
 const CALLS: usize = 400;
 
 /// How a client reaches a server.
@@ -73,7 +73,7 @@ impl Way {
     }
 }
 
-/// A tool, its arguments, and whether the call is of 2026-07-28.
+/// Generates a tool, its arguments, and whether the call uses MCP 2026-07-28.
 fn generated(number: usize) -> (&'static str, String, bool) {
     let pick = |salt: u8, of: usize| {
         let mut hasher = DefaultHasher::new();
@@ -163,11 +163,11 @@ async fn observe(
     [read, heard.collect(), records.collect()]
 }
 
-/// Without times, positions, IDs and salted commitments.
+/// Removes the fields that differ between runs: times, positions, IDs and salted commitments.
 fn comparable(mut record: Value) -> String {
     let own = "t gs call intent grant label session rpc_id duration_us commitments payload
         result_commitment";
-    // A commitment's path, and a payload's size, are the same.
+    // The commitments' paths and the payload's size must still match.
     let paths = record["commitments"]
         .as_array()
         .into_iter()

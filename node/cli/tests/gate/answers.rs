@@ -1,14 +1,14 @@
-//! The answers that tell a client why there is no result, in full.
+//! Assertions on the complete error responses that tell a client why there is no result.
 
 use serde_json::{Value, json};
 
 use crate::client::Response;
 
-/// What an agent must know of a call that may have run.
+/// The message that tells an agent that its call may have run.
 pub(crate) const UNKNOWN: &str = "outcome unknown: the call may have run; do not repeat it";
 
-/// 503 with `Retry-After`, or 200 in the legacy era: nothing was forwarded, and later may be
-/// better.
+/// Asserts 503 (or 200 for legacy clients) with `Retry-After`: nothing was forwarded, and a retry
+/// may succeed.
 pub(crate) fn assert_unavailable(response: &Response, id: &Value, why: &str) {
     assert!([200, 503].contains(&response.status), "{}", response.text());
     assert_eq!(response.header("retry-after"), Some("1"));
@@ -19,7 +19,8 @@ pub(crate) fn assert_unavailable(response: &Response, id: &Value, why: &str) {
     );
 }
 
-/// 200 with -31007: the call was sent, and its answer cannot be passed on. The message says why.
+/// Asserts 200 with -31007: the call was sent, but its response cannot be passed on, for the reason
+/// `why`.
 pub(crate) fn assert_unanswered(response: &Response, why: &str) {
     assert_eq!(response.status, 200, "{}", response.text());
     let error = &response.json()["error"];
@@ -29,7 +30,7 @@ pub(crate) fn assert_unanswered(response: &Response, why: &str) {
     assert!(!message.contains("unknown"), "{message}");
 }
 
-/// 502, or 200 in the legacy era, with -31006: the server's fault, and nothing ran.
+/// Asserts 502 (or 200 for legacy clients) with -31006: the server failed, and nothing ran.
 pub(crate) fn assert_upstream(response: &Response, why: &str) {
     assert!([200, 502].contains(&response.status), "{}", response.text());
     let error = json!({ "code": -31006, "message": format!("the server: {why}") });

@@ -1,4 +1,4 @@
-//! JSON-RPC batches, which 2025-03-26 alone has: all of a batch is admitted, or nothing of it runs.
+//! JSON-RPC batches, which exist only in MCP 2025-03-26. A batch is admitted whole or not at all.
 
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ fn call(id: u32, tool: &str) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": params })
 }
 
-/// A session of this revision.
+/// Starts a session with this protocol version.
 async fn session(gate: &Gate, grant: &Granted, revision: &str) -> String {
     let params = json!({ "protocolVersion": revision, "capabilities": {},
         "clientInfo": { "name": "test", "version": "1" } });
@@ -30,7 +30,7 @@ async fn send(gate: &Gate, grant: &Granted, session: &str, batch: &Value) -> Res
     gate.ask(&ask).await
 }
 
-/// The answers of a stream, by id.
+/// The responses in a stream, sorted by ID.
 fn answers(response: &Response) -> Vec<Value> {
     let text = response.text();
     let data = text.lines().filter_map(|line| line.strip_prefix("data: "));
@@ -62,7 +62,7 @@ async fn each_message_of_a_batch_goes_its_own_way_and_all_answers_come_on_one_st
     assert_eq!(all[3]["result"]["content"][0]["text"], "4");
     assert!(!all[1].to_string().contains("\"hidden\""));
     assert_eq!(gate.outcomes(), ["ok", "ok"]);
-    // Only what wants no answer: nothing to say.
+    // A batch of only notifications gets an empty response.
     let quiet = json!([{ "jsonrpc": "2.0", "method": "notifications/initialized" }]);
     let response = send(&gate, &grant, &session, &quiet).await;
     assert_eq!((response.status, response.body.len()), (202, 0));
@@ -95,7 +95,7 @@ async fn one_denied_call_keeps_the_whole_batch_from_the_server_and_from_the_quot
     assert_eq!(told[2]["error"]["code"], -32_602);
     assert_eq!(server.heard().len(), before, "nothing was forwarded");
 
-    // A limit of one is not passed by two at once, and is whole after.
+    // A batch of two exceeds a limit of one, and the denied batch uses no quota.
     let once = gate.grant(ONCE).await;
     let session_id = session(&gate, &once, "2025-03-26").await;
     let both = json!([call(1, "echo"), call(2, "echo")]);

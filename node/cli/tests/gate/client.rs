@@ -10,27 +10,27 @@ use tokio::time::timeout;
 
 use tollbook::dev_gateway::Granted;
 
-/// For what must come. A test that waits longer has found a hang.
+/// The timeout for anything that must happen. Exceeding it indicates a hang.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 
-/// The legacy version that the helpers speak.
+/// The legacy MCP version that the helpers use.
 pub(crate) const LEGACY: &str = "2025-11-25";
-/// The modern version.
+/// The modern MCP version.
 pub(crate) const MODERN: &str = "2026-07-28";
-/// The members of a modern request's `_meta` that must be there.
+/// The required `_meta` fields of a modern request.
 pub(crate) const META: &str = concat!(
     r#""_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","#,
     r#""io.modelcontextprotocol/clientCapabilities":{}}"#
 );
 
-/// One request, before it is bytes.
+/// An HTTP request, before serialization.
 #[derive(Clone, Debug)]
 pub(crate) struct Ask {
     /// Method, target and version.
     pub(crate) line: String,
-    /// In this order, as often as they stand here.
+    /// Sent in this order, including duplicates.
     pub(crate) headers: Vec<(String, String)>,
-    /// Sent as it is; `Content-Length` is added where the headers frame nothing themselves.
+    /// Sent unchanged. `Content-Length` is added unless the headers already specify the framing.
     pub(crate) body: Vec<u8>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Response {
     pub(crate) body: Vec<u8>,
 }
 
-/// One connection.
+/// A connection to the gateway.
 #[derive(Debug)]
 pub(crate) struct Client {
     stream: TcpStream,
@@ -51,7 +51,7 @@ pub(crate) struct Client {
     framing: Framing,
 }
 
-/// What is left of the response that is being read.
+/// The framing of the unread part of the current response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Framing {
     Chunked,
@@ -60,7 +60,7 @@ enum Framing {
 }
 
 impl Ask {
-    /// A POST of `body` to the grant's endpoint under its token, as any client begins it.
+    /// A POST of `body` to the grant's endpoint, with its token and the usual headers.
     pub(crate) fn new(grant: &Granted, body: impl Into<Vec<u8>>) -> Self {
         let rest = grant.endpoint.strip_prefix("http://").expect("an http URL");
         let (host, path) = rest.split_once('/').expect("an URL with a path");
@@ -75,7 +75,7 @@ impl Ask {
             .add("Accept", "application/json, text/event-stream")
     }
 
-    /// A message of the legacy era, on a session where there is one.
+    /// A legacy message, in `session` if one is given.
     pub(crate) fn legacy(grant: &Granted, session: Option<&str>, body: impl Into<Vec<u8>>) -> Self {
         let ask = Self::new(grant, body).add("MCP-Protocol-Version", LEGACY);
         match session {
@@ -84,7 +84,7 @@ impl Ask {
         }
     }
 
-    /// A message of the modern era with the headers that mirror it.
+    /// A modern message, with the headers that mirror its method and name.
     pub(crate) fn modern(
         grant: &Granted,
         method: &str,
@@ -126,7 +126,7 @@ impl Ask {
         self
     }
 
-    /// Takes a header out.
+    /// Removes a header.
     pub(crate) fn without(mut self, name: &str) -> Self {
         self.headers
             .retain(|(known, _)| !known.eq_ignore_ascii_case(name));
@@ -138,7 +138,7 @@ impl Ask {
         self.without(name).add(name, value)
     }
 
-    /// As it is sent.
+    /// Serializes the request.
     pub(crate) fn bytes(&self) -> Vec<u8> {
         let mut text = format!("{}\r\n", self.line);
         for (name, value) in &self.headers {
@@ -183,7 +183,7 @@ impl Response {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The body as JSON; null where it is none.
+    /// The body as JSON, or null if it is not valid JSON.
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or(Value::Null)
     }
@@ -200,7 +200,6 @@ impl Response {
 }
 
 impl Client {
-    /// Connects.
     pub(crate) async fn connect(address: SocketAddr) -> Self {
         let stream = timeout(PATIENCE, TcpStream::connect(address)).await;
         let stream = stream.expect("a connection in time").expect("a connection");
@@ -212,8 +211,8 @@ impl Client {
         }
     }
 
-    /// Sends bytes as they are. A peer that has closed already is no error: what it said first is
-    /// still to be read.
+    /// Sends raw bytes. Ignores write errors, since a peer that has already closed may have sent a
+    /// response that can still be read.
     pub(crate) async fn send(&mut self, bytes: &[u8]) {
         drop(self.stream.write_all(bytes).await);
     }
@@ -315,7 +314,7 @@ impl Client {
         }
     }
 
-    /// Reads the body until it holds `text`, and returns it so far.
+    /// Reads the body until it contains `text`, and returns what was read.
     pub(crate) async fn until(&mut self, text: &str) -> String {
         let mut body = Vec::new();
         while find(&body, text.as_bytes()).is_none() {
@@ -335,7 +334,7 @@ impl Client {
         String::from_utf8_lossy(&body).into_owned()
     }
 
-    /// Whether nothing comes within `time`, though the connection stands.
+    /// Whether the connection stays open and receives nothing for `time`.
     pub(crate) async fn is_silent_for(&mut self, time: Duration) -> bool {
         self.buffer.is_empty()
             && timeout(time, self.stream.read_buf(&mut self.buffer))
@@ -343,7 +342,7 @@ impl Client {
                 .is_err()
     }
 
-    /// Waits until the peer closes; what it sends before is dropped.
+    /// Waits until the peer closes, discarding any data.
     pub(crate) async fn closed(&mut self) {
         while self.fill().await {
             self.buffer.clear();

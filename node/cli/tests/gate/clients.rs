@@ -1,5 +1,5 @@
-//! What clients need to stay connected: answers that they can read, in a form that does not end
-//! more than the one request, and a way in for those that are web pages.
+//! Keeping clients connected: errors that they can read and that fail only one request, and CORS
+//! for browser clients.
 
 use std::net::TcpStream;
 
@@ -14,7 +14,7 @@ use crate::upstream::Fake;
 
 const PAGE: &str = "https://inspect.shelf.example";
 
-/// A legacy call whose id stands at the end, as some clients write it.
+/// A legacy call with `bytes` of text. Its ID comes last, as some clients write it.
 fn large(grant: &Granted, session: &str, id: &str, bytes: usize) -> Ask {
     let text = "x".repeat(bytes);
     let params = format!(r#"{{"name":"echo","arguments":{{"text":"{text}"}}}}"#);
@@ -28,7 +28,7 @@ fn error(response: &Response) -> (u16, Value, i64) {
     (response.status, json["id"].clone(), code)
 }
 
-/// Official clients of the legacy era end their session over any status but 2xx.
+/// Official legacy clients end their session on any status other than 2xx.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn before_2026_a_refused_request_is_told_in_its_message_alone() {
     let edit = |config: &mut Config| {
@@ -50,7 +50,7 @@ async fn before_2026_a_refused_request_is_told_in_its_message_alone() {
     let (modern, legacy) = both(&gone, "{}");
     assert_eq!(error(&gate.ask(&modern).await), (502, json!(1), -31_006));
     assert_eq!(error(&gate.ask(&legacy).await), (200, json!(1), -31_006));
-    // Nothing else of that session ends either. The modern era has none, and is told.
+    // Failed notifications and responses get 202, so that they do not end the session either.
     let note = r#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
     let quiet = gate.ask(&Ask::legacy(&gone, None, note)).await;
     assert_eq!((quiet.status, quiet.body.len()), (202, 0));
@@ -89,7 +89,7 @@ async fn a_client_that_still_sends_gets_an_answer_that_it_can_read() {
         client.ask(&large(&grant, &session, "2", 2)).await.seen(),
         "xx"
     );
-    // In chunks nobody knows beforehand how much will come.
+    // With chunked encoding, the size is not known in advance.
     let ask = large(&grant, &session, "3", 5 << 20);
     let size = format!("{:x}\r\n", ask.body.len()).into_bytes();
     let body = [&size, &ask.body[..], b"\r\n0\r\n\r\n"].concat();
@@ -99,7 +99,7 @@ async fn a_client_that_still_sends_gets_an_answer_that_it_can_read() {
         client.ask(&large(&grant, &session, "4", 2)).await.seen(),
         "xx"
     );
-    // Nor does who may not come in at all see its connection break.
+    // A client that is rejected before its body is read also gets a readable response.
     for ask in [
         large(&grant, &session, "5", 20 << 20).without("Authorization"),
         large(&grant, &session, "5", 20 << 20).set("Host", "elsewhere.example"),
@@ -150,7 +150,7 @@ async fn pages_of_allowed_origins_may_ask_and_read_and_no_others() {
         ] {
             assert!(names.split(", ").any(|known| known == name), "{names}");
         }
-        // A page must be able to read refusals, too.
+        // A page must also be able to read rejections.
         for ask in [echo.clone(), echo.clone().without("Authorization")] {
             let answer = gate.ask(&ask.add("Origin", page)).await;
             assert_eq!(may_read(&answer).as_deref(), Some(page));
@@ -171,13 +171,13 @@ async fn pages_of_allowed_origins_may_ask_and_read_and_no_others() {
             assert_eq!(answer.header("access-control-allow-headers"), None);
         }
     }
-    // Who is no browser asks for what it wants.
+    // Without `Origin` there is no CORS: `OPTIONS` is rejected, and no CORS header is sent.
     assert_eq!(gate.ask(&question).await.status, 405);
     assert_eq!(may_read(&gate.ask(&echo).await), None);
     gate.stop().await;
 }
 
-/// What spreads clients over nodes knows neither a token nor a name, and often only HTTP/1.0.
+/// Load balancers send no token or allowed host name, and often only speak HTTP/1.0.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn anybody_may_ask_whether_the_node_is_ready() {
     let gate = Gate::apart().await;
@@ -199,7 +199,7 @@ async fn anybody_may_ask_whether_the_node_is_ready() {
         (posted.status, posted.header("allow")),
         (405, Some("GET, HEAD"))
     );
-    // Without a book it is not; why is nobody's business here.
+    // Without consensus the node is not ready. This public endpoint does not reveal why.
     node.cluster.shutdown().await;
     until("a node that is not ready", || !node.unready().is_empty()).await;
     let answer = ask("GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n").await;

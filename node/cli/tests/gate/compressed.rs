@@ -1,4 +1,4 @@
-//! Servers behind a CDN that compresses responses although nobody asked for it.
+//! Servers behind a CDN that compresses responses although the request did not ask for it.
 
 use std::io::Write as _;
 

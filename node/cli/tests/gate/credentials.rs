@@ -1,4 +1,4 @@
-//! Credentials that the gate keeps: who gets which, from when on, and who sees them.
+//! Stored credentials: which one each call uses, from when, and that their values stay secret.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::upstream::Fake;
 
 const ANSWER: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#;
 
-/// A server that takes any call.
+/// A server that accepts any call.
 async fn server() -> Fake {
     let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: ";
     Fake::saying(format!("{head}{}\r\n\r\n{ANSWER}", ANSWER.len())).await
@@ -51,7 +51,7 @@ async fn done(gate: &Gate, method: &str, path: &str, body: &Value) -> Value {
     serde_json::from_str(&response.text()).unwrap()
 }
 
-/// A grant for a server that wants these headers.
+/// Adds a server with these headers and returns a grant for it.
 async fn grant(gate: &Gate, server: &Fake, headers: Value, owner: Option<&str>) -> Granted {
     let name = format!("s{}", gate.size());
     let url = format!("http://{}/mcp", server.address);
@@ -147,7 +147,7 @@ async fn own_credentials_are_the_persons_and_go_with_the_person() {
     done(&gate, "PUT", "credentials/key?owner=ann", &value("anns")).await;
     assert_eq!(call(&gate, &ann).await, 200);
     assert_eq!(last_key(&server), "anns");
-    // Nobody gets another's in its place.
+    // Other grants do not fall back to the shared credential or to another user's.
     assert_eq!(call(&gate, &bob).await, 503);
     assert_eq!(call(&gate, &nobody).await, 503);
     let shown = done(&gate, "GET", "owners/ann", &Value::Null).await;
@@ -194,7 +194,7 @@ async fn another_key_seals_all_while_everybody_calls() {
         }
     }
     let first = done(&gate, "POST", "seal/recovery-key", &json!({})).await;
-    // Until somebody says that it is kept, it can be asked for again.
+    // The recovery key can be fetched again until an administrator confirms that it is saved.
     let again = done(&gate, "POST", "seal/recovery-key", &json!({})).await;
     assert_eq!(first, again);
     done(&gate, "DELETE", "seal/recovery-key", &Value::Null).await;

@@ -1,5 +1,5 @@
-//! What a client, the book and the next call have of an answer that is not as it should be: too
-//! large an event, work that takes long, a cancelled call, a server that has moved, a proxy's page.
+//! How unusual responses affect the client, the audit log and the next call: oversized events,
+//! long-running work, cancelled calls, redirects and a proxy's error page.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn result(text: &str) -> String {
     OURS.replace("[]", &format!(r#"[{{"type":"text","text":"{text}"}}]"#))
 }
 
-/// An answer with this status, headers and body.
+/// An HTTP response with this status, headers and body.
 fn http(status: &str, headers: &str, body: &str) -> Vec<u8> {
     let length = body.len();
     format!("HTTP/1.1 {status}\r\n{headers}Content-Length: {length}\r\n\r\n{body}").into_bytes()
@@ -65,7 +65,7 @@ async fn an_event_that_answers_may_be_as_large_as_a_reply_and_others_are_left_ou
     assert_eq!(response.text(), event(&large));
     let server = Fake::saying(events(&event(&result(&"x".repeat(80_000))))).await;
     let grant = grant_of(&gate, &server, ALLOW).await;
-    // What is read whole before it passes is held to the same.
+    // Responses that are buffered before they are passed on have the same limit.
     let body = r#"{"jsonrpc":"2.0","id":1,"method":"initialize","params":{}}"#;
     let opened = gate.ask(&Ask::new(&grant, body)).await;
     assert!(opened.seen().contains("`limits.reply_bytes`"));
@@ -80,7 +80,7 @@ async fn an_event_that_answers_may_be_as_large_as_a_reply_and_others_are_left_ou
     gate.stop().await;
 }
 
-/// Feeds reports of progress for three seconds at least, or until nobody takes them.
+/// Feeds progress notifications for at least three seconds, or until the stream closes.
 async fn report(feed: &mpsc::Sender<Vec<u8>>) {
     for _ in 0..150 {
         if feed.send(chunk(&event(PROGRESS))).await.is_err() {
@@ -118,7 +118,7 @@ async fn reports_of_progress_start_the_deadline_again_up_to_a_bound() {
     }
 }
 
-/// `Refusal::Cancelled`. A server should not answer a request that was cancelled.
+/// `Refusal::Cancelled`. A server should not respond to a request that was cancelled.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_legacy_call_whose_client_cancels_it_ends_and_frees_its_place() {
     let gate = Gate::start().await;
@@ -150,7 +150,7 @@ async fn a_legacy_call_whose_client_cancels_it_ends_and_frees_its_place() {
             let body = format!(r#"{{"jsonrpc":"2.0","method":"{method}","params":{params}}}"#);
             Ask::legacy(&grant, Some(&session), body)
         };
-        // Another's id ends nothing.
+        // Only the last of these IDs matches the call. The others cancel nothing.
         for id in ["2", "\"1\"", "1"] {
             assert_eq!(gate.ask(&cancel(id)).await.status, 202);
         }
@@ -171,7 +171,7 @@ async fn streamed_answers_keep_their_connection() {
     for _ in 0..10 {
         assert_eq!(last(&ask_legacy(&gate, &grant).await)["id"], 1);
     }
-    // The end of a body may come later than the next call; most do not.
+    // A body that ends after the next call has started needs a new connection, but that is rare.
     let connections = server.connections();
     assert!(connections < 6, "{connections} connections for ten calls");
     gate.stop().await;
@@ -214,7 +214,7 @@ async fn a_server_that_has_moved_is_named_and_the_call_costs_nothing_if_it_did_n
     gate.stop().await;
 }
 
-/// Clients before 2026-07-28 end their session over a status that says no.
+/// Clients before 2026-07-28 end their session on an error status.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_status_that_says_no_is_an_error_that_every_client_can_read() {
     let gate = Gate::start().await;
@@ -222,7 +222,7 @@ async fn a_status_that_says_no_is_an_error_that_every_client_can_read() {
     let limited = "Retry-After: 30\r\n";
     let refusing =
         r#"{"jsonrpc":"2.0","id":"server-error","error":{"code":-32600,"message":"no"}}"#;
-    // What comes, the status that a newer client gets, what is said, and the cause.
+    // The server's status, headers and body; the status that a modern client gets; the message.
     for (status, head, body, modern, said) in [
         (
             "502 Bad Gateway",
@@ -335,7 +335,7 @@ async fn servers_are_asked_for_both_forms_and_clients_get_the_one_they_take() {
     gate.stop().await;
 }
 
-/// The id may be a JWT, with a header's usual limits as its own.
+/// A session ID may be a JWT, so it is only limited like any other header.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_session_id_passes_and_one_that_no_client_could_send_is_named() {
     let gate = Gate::start().await;
@@ -364,7 +364,7 @@ async fn a_long_session_id_passes_and_one_that_no_client_could_send_is_named() {
     gate.stop().await;
 }
 
-/// `Refusal::Unsent`. What only an operator can mend is no outage.
+/// `Refusal::Unsent`. A problem that only an operator can fix is not reported as temporary.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_a_missing_credential_holds_up_says_so() {
     use tollbook_state::command::{Command, ServerId, ServerPut, Upstream};

@@ -1,4 +1,4 @@
-//! A gate on a fresh directory before the built-in sample server, and what a test asks of it.
+//! The test fixture: a gateway on a fresh data directory, in front of the built-in sample server.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -21,15 +21,15 @@ use tollbook_upstream::clock::Clock;
 
 use crate::client::{Ask, Client, PATIENCE, ask};
 
-/// A policy that allows all.
+/// A policy that allows everything.
 pub(crate) const ALLOW: &str = r#"{"version":"1","default":"allow"}"#;
-/// `echo` once a day and no more.
+/// A policy that allows `echo` once a day.
 pub(crate) const ONCE: &str = r#"{"version":"1","tools":{"echo":{"limits":[
     {"counter":"n","window":"day","scope":"grant","max":1,"on_deny":"Spent."}]}}}"#;
-/// How often a condition is looked at.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// A running gate and its directory.
+/// A running gateway and its directory.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) trial: Trial,
@@ -37,7 +37,7 @@ pub(crate) struct Gate {
     names: AtomicU64,
 }
 
-/// The directory that all of a gate is in.
+/// The temporary directory that holds all of a gateway's files.
 #[derive(Debug)]
 struct Home(TempDir);
 
@@ -48,8 +48,8 @@ impl Home {
 }
 
 impl Drop for Home {
-    /// A test that fails leaves its node running: without its files that would end the process,
-    /// and with it every other test. They may also show what happened.
+    /// Keeps the files if the test failed. Its node is still running, and losing its files would
+    /// end the process and every other test with it. The files also help debugging.
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.disable_cleanup(true);
@@ -58,18 +58,18 @@ impl Drop for Home {
 }
 
 impl Gate {
-    /// A gate as it comes.
+    /// Starts a gateway with the default configuration.
     pub(crate) async fn start() -> Self {
         Self::with(|_config| {}).await
     }
 
-    /// A gate that serves its clients apart from consensus, as one with peers does: it still
-    /// answers when consensus has ended.
+    /// Starts a gateway that serves clients separately from the consensus thread, as one with peers
+    /// does. It still responds after consensus has stopped.
     pub(crate) async fn apart() -> Self {
         Self::open(|_config| {}, Barrier::default().start()).await
     }
 
-    /// A gate whose configuration was changed.
+    /// Starts a gateway with an edited configuration.
     pub(crate) async fn with(edit: impl FnOnce(&mut Config)) -> Self {
         let clock = Clock::away_from_the_hour();
         Self::open(
@@ -82,7 +82,7 @@ impl Gate {
         .await
     }
 
-    /// A gate, all told.
+    /// Starts a gateway with an edited configuration and these start options.
     pub(crate) async fn open(edit: impl FnOnce(&mut Config), start: StartOptions) -> Self {
         let home = Home(TempDir::with_prefix("tollbook-gate-").expect("a directory"));
         let mut config = Config::default();
@@ -93,7 +93,7 @@ impl Gate {
         config.listen.admin = any_port();
         config.listen.peer = any_port();
         config.cluster.origin = format!("gate/tollbook/{}", uuid::Uuid::new_v4());
-        // A call that hangs at the end of a test should not hold it up.
+        // A call that hangs at the end of a test should not delay the shutdown.
         config.deadlines.drain = Duration::from_secs(1);
         edit(&mut config);
         let root = home.node();
@@ -145,7 +145,7 @@ impl Gate {
         ask(self.address(), request).await
     }
 
-    /// Begins a legacy session; its id as the client sees it.
+    /// Starts a legacy session and returns its ID as the client sees it.
     pub(crate) async fn initialize(&self, grant: &Granted) -> String {
         let params = concat!(
             r#"{"protocolVersion":"2025-11-25","capabilities":{},"#,
@@ -160,7 +160,7 @@ impl Gate {
             .to_owned()
     }
 
-    /// The node's directory.
+    /// The node's data directory.
     pub(crate) fn node_dir(&self) -> PathBuf {
         self.home.node()
     }
@@ -178,13 +178,13 @@ impl Gate {
         response.text()
     }
 
-    /// How many records the book has.
+    /// The number of records in the audit log.
     pub(crate) fn size(&self) -> u64 {
         let cluster = &self.trial.running.node.cluster;
         cluster.read(|state| state.head().map_or(0, tollbook_audit::Head::size))
     }
 
-    /// The book's records from index `from` on, as they stand now.
+    /// The audit log's records from index `from` on.
     pub(crate) fn records_from(&self, from: u64) -> Vec<Value> {
         let records = Records::open(&self.home.node(), from).expect("a book");
         records
@@ -193,31 +193,31 @@ impl Gate {
             .collect()
     }
 
-    /// The book's records of one kind, as they stand now.
+    /// The audit log's records of one kind.
     pub(crate) fn records(&self, kind: &str) -> Vec<Value> {
         let mut records = self.records_from(0);
         records.retain(|record| record["k"] == kind);
         records
     }
 
-    /// Status of each outcome in the book, in order.
+    /// The status of each outcome in the audit log, in order.
     pub(crate) fn outcomes(&self) -> Vec<String> {
         let text = |record: &Value| record["status"].as_str().unwrap_or_default().to_owned();
         self.records("outcome").iter().map(text).collect()
     }
 
-    /// Waits until the book has so many outcomes, and returns their statuses.
+    /// Waits until the audit log has `count` outcomes, and returns their statuses.
     pub(crate) async fn await_outcomes(&self, count: usize) -> Vec<String> {
         until("the outcomes", || self.outcomes().len() >= count).await;
         self.outcomes()
     }
 
-    /// Stops in good order; the book must then be valid, to the last record.
+    /// Stops gracefully, and asserts that the whole audit log is valid.
     pub(crate) async fn stop(self) {
         self.stop_and(|_directory| ()).await;
     }
 
-    /// The same, with a look at the node's directory after it.
+    /// Like `stop`, and then passes the data directory to `look`.
     pub(crate) async fn stop_and(self, look: impl FnOnce(&Path)) {
         let Self {
             trial,
@@ -245,7 +245,7 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
         .unwrap_or_else(|_late| panic!("{what} did not come"));
 }
 
-/// Holds entries between their apply and everybody who waits for them, while it is shut.
+/// While shut, pauses each Raft entry after it is applied and before its waiters are notified.
 #[derive(Debug, Default)]
 pub(crate) struct Barrier(Arc<Held>);
 
@@ -258,7 +258,8 @@ struct Held {
 }
 
 impl Barrier {
-    /// One that lets the node's own entries pass, behind which an intent would never be proposed.
+    /// A barrier that pauses only intents. Pausing the node's own entries would keep the intent
+    /// from being proposed.
     pub(crate) fn for_intents() -> Self {
         Self(Arc::new(Held {
             only_intents: true,
@@ -266,7 +267,7 @@ impl Barrier {
         }))
     }
 
-    /// A start with this barrier in it.
+    /// Start options that install this barrier.
     pub(crate) fn start(&self) -> StartOptions {
         let held = Arc::clone(&self.0);
         let on_frames = move |_index: u64, frames: &[tollbook_audit::Frame]| {
@@ -284,18 +285,18 @@ impl Barrier {
         }
     }
 
-    /// From now on entries wait.
+    /// Pauses entries from now on.
     pub(crate) fn shut(&self) {
         *self.0.shut.lock().expect("no panic under the lock") = true;
     }
 
-    /// Lets all go on.
+    /// Releases all paused entries.
     pub(crate) fn open(&self) {
         *self.0.shut.lock().expect("no panic under the lock") = false;
         self.0.opened.notify_all();
     }
 
-    /// Waits until an entry waits.
+    /// Waits until an entry is paused.
     pub(crate) async fn holds(&self) {
         until("an entry to wait", || {
             self.0.waiting.load(Ordering::SeqCst) > 0

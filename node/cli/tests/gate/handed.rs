@@ -1,5 +1,5 @@
-//! What a server gives one grant to hand back is no other grant's. The server cannot tell them
-//! apart: it knows the gate alone.
+//! A task ID or request state that a server issues is bound to the grant that received it. The
+//! server cannot tell grants apart, since it only sees the gateway.
 
 use serde_json::{Value, json};
 
@@ -44,7 +44,7 @@ async fn a_task_and_a_requests_state_are_their_grants_alone() {
         gate.grant_for(at, ALLOW).await,
     );
     let task = r#""taskId":"t-1""#;
-    // Nobody was given it yet.
+    // No grant has received this task yet.
     assert_eq!(
         code(&ask(&gate, &one, "tasks/get", "t-1", task).await),
         -32_602
@@ -81,14 +81,14 @@ async fn a_task_and_a_requests_state_are_their_grants_alone() {
         "{}",
         done.text()
     );
-    // The list of all tasks would be everybody's.
+    // `tasks/list` would reveal every grant's tasks.
     let list = r#"{"jsonrpc":"2.0","id":1,"method":"tasks/list"}"#;
     let listed = gate.ask(&Ask::legacy(&one, None, list)).await;
     assert_eq!(code(&listed), -32_602, "{}", listed.text());
     gate.stop().await;
 }
 
-/// With a state to hand back, and without: then the call itself says which it is.
+/// Tested with and without a `requestState`. Without one, the retry is matched by its content.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_the_server_asks_back_about_is_charged_once() {
     const ONCE: &str = r#"{"version":"1","default":"deny","tools":{"pay":{"limits":[
@@ -126,7 +126,7 @@ async fn a_call_that_the_server_asks_back_about_is_charged_once() {
         };
         assert_eq!(second["resumes"], first["call"]);
         assert_eq!(second["from"], "127.0.0.1");
-        // Who sends the answer once more makes another call.
+        // Sending the same input again counts as a new call.
         let more = ask(&gate, &grant, "tools/call", "pay", &again).await;
         assert_eq!(more.seen(), "[POLICY DENIED] Spent.");
     }

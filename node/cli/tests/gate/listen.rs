@@ -1,4 +1,4 @@
-//! What servers say by themselves, and answers that come on another stream than their call's.
+//! Server-initiated messages, and responses that arrive on a different stream than their call's.
 
 use std::sync::Mutex;
 
@@ -15,10 +15,11 @@ const NO_LISTENING: &str =
     r#"{"version":"1","methods":{"deny":["subscriptions/listen"]},"tools":{"report":{}}}"#;
 const FINAL: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#;
 const CHANGED: &str = r#"{"jsonrpc":"2.0","method":"notifications/tools/list_changed"}"#;
-/// One tool, and no stream that anybody asked for.
+/// Allows one tool, and does not explicitly allow listening.
 const ONE_TOOL: &str = r#"{"version":"1","tools":{"report":{}}}"#;
 
-/// A server with sessions: its calls break off after an event's id, and a GET says what it is fed.
+/// A server with sessions. A call's stream ends after an event ID, and a GET streams what the test
+/// feeds it.
 async fn server() -> (Fake, mpsc::Sender<Vec<u8>>) {
     let (feed, fed) = mpsc::channel(16);
     let fed = Mutex::new(Some(fed));
@@ -55,7 +56,7 @@ async fn what_a_server_says_by_itself_is_judged_and_ends_with_the_grant() {
     }
 }
 
-/// By a revocation, or since what a server may ask of a client is to be judged anew.
+/// The stream ends on a revocation, or on a policy change, after which it must be evaluated again.
 async fn a_stream_that_ends(revoked: bool) {
     let gate = Gate::start().await;
     let (server, feed) = server().await;
@@ -67,11 +68,11 @@ async fn a_stream_that_ends(revoked: bool) {
     client.send(&get(&grant, &session).bytes()).await;
     feed.send(stream_head()).await.unwrap();
     assert_eq!(client.head().await.expect("a head").status, 200);
-    // That it opened is on record before anything passes.
+    // The opening of the stream is recorded before any event passes.
     assert_eq!(gate.outcomes(), ["ok"]);
     assert_eq!(gate.records("intent")[0]["method"], "subscriptions/listen");
     let asks = r#"{"jsonrpc":"2.0","id":9,"method":"sampling/createMessage","params":{}}"#;
-    // An answer to nobody's call could hold a list that nobody filtered.
+    // An unsolicited response is dropped, since it could contain an unfiltered tool list.
     let list = r#"{"jsonrpc":"2.0","id":3,"result":{"tools":[{"name":"hidden"}]}}"#;
     for message in [asks, list, CHANGED] {
         feed.send(chunk(&format!("id: 1\ndata: {message}\n\n")))
@@ -85,7 +86,7 @@ async fn a_stream_that_ends(revoked: bool) {
     } else {
         gate.trial.apply("policy-1", ONE_TOOL).await.unwrap();
     }
-    // Clients ask once what there is: what may have changed is told before the end.
+    // Clients cache lists, so the gateway announces possible changes before it ends the stream.
     let rest = client.rest().await;
     let notices: Vec<&str> = rest
         .lines()
@@ -112,7 +113,7 @@ async fn a_stream_that_the_policy_does_not_open_is_as_if_there_were_none() {
         (refused.status, refused.header("allow")),
         (405, Some("POST, DELETE"))
     );
-    // Checkpoints may be sealed meanwhile: they are no word of this.
+    // Count only intents, since a checkpoint may be signed meanwhile.
     assert_eq!((gate.records("intent").len(), server.heard().len()), (0, 1));
     gate.stop().await;
 }
@@ -149,8 +150,8 @@ async fn an_answer_that_comes_on_another_stream_is_on_record_before_it_passes() 
         (&late["status"], &late["late"]),
         (&json!("ok"), &json!(true))
     );
-    // Who has it is owed nothing: what it asks for now is a stream like any other, and there is
-    // none.
+    // The client has its response, so this is a request for an ordinary stream, which the policy
+    // denies.
     let after = rest.set("Last-Event-ID", "6");
     assert_eq!(gate.ask(&after).await.status, 405);
     drop((client, feed));

@@ -1,5 +1,5 @@
-//! The gate from outside: raw requests in front, a real node on a real directory, real and
-//! misbehaving servers behind.
+//! Black-box tests of the gateway: raw requests to a real node with a real data directory, in front
+//! of correct and misbehaving servers.
 
 #[cfg(test)]
 mod aggregate;

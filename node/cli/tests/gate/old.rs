@@ -1,5 +1,5 @@
-//! Servers as 2024-11-05 had them behind HTTP: one stream of events for all answers, and a path
-//! beside it for messages.
+//! Servers with the HTTP+SSE transport of MCP 2024-11-05: one event stream for all responses, and a
+//! separate path for posting messages.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::client::{Ask, PATIENCE};
 use crate::gate::{ALLOW, Gate, until};
 use crate::upstream::{Act, Fake, Heard, chunk, stream_head};
 
-/// The answer to `initialize`, which is the gate's first question.
+/// The response to `initialize`, which is the gateway's first request.
 const INIT: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"protocolVersion":"2024-11-05"}}"#;
 
-/// A server whose stream is what the test feeds it.
+/// A server that streams what the test feeds it.
 async fn streaming() -> (Fake, mpsc::Sender<Vec<u8>>) {
     let (feed, fed) = mpsc::channel(16);
     let fed = Mutex::new(Some(fed));
@@ -107,7 +107,7 @@ async fn a_server_of_the_first_revision_is_called_like_any_other() {
     assert!(called.text().contains(r#""text":"x""#), "{}", called.text());
     let stolen = Ask::legacy_call(&other, Some(&session), "echo", "{}");
     assert_eq!(gate.ask(&stolen).await.status, 404);
-    // Its stream ends in the middle of a call, which may have run.
+    // The server's stream ends in the middle of a call, which may have run.
     let end = async {
         until("the call", || server.heard().len() == 4).await;
         drop(feed);
@@ -127,7 +127,7 @@ fn hello(grant: &Granted) -> Ask {
     Ask::new(grant, body.to_string())
 }
 
-/// One that is started on demand takes longer than a call may wait.
+/// A server that starts on demand may take longer than the admission timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_starts_slowly_is_waited_for() {
     let admit = Duration::from_secs(1);
@@ -152,7 +152,7 @@ async fn a_server_that_starts_slowly_is_waited_for() {
     gate.stop().await;
 }
 
-/// Its first event could name any address, and the gate's credentials would go there.
+/// The server's first event could name any URL, and the gateway would send its credentials there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_go_only_to_the_server_that_was_meant() {
     let gate = Gate::start().await;
@@ -179,7 +179,7 @@ async fn messages_go_only_to_the_server_that_was_meant() {
         );
         assert_eq!(server.heard().len(), 1);
     }
-    // Held to another network, it is not even dialled.
+    // A server that is restricted to another network is not even connected to.
     let (server, _feed) = streaming().await;
     let grant = grant(&gate, &server, &["10.0.0.0/8"]).await;
     let refused = gate.ask(&hello(&grant)).await;

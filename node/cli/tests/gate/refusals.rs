@@ -1,5 +1,5 @@
-//! Refusals that no single request brings about: a full node, a full disk, a stop, a clock, a book
-//! that cannot be written.
+//! Rejections that depend on the node's condition: overload, a full disk, a shutdown, a clock jump,
+//! or an audit log that cannot be written.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -42,7 +42,7 @@ async fn a_node_with_all_its_calls_on_their_way_is_busy_and_recovers() {
     let response = gate.ask(&echo(&grant)).await;
     assert_unavailable(&response, &json!(1), "too many calls are in flight");
     assert_eq!(gate.trial.sample.total(), 1);
-    // Modern: hanging up cancels, and the place is free again.
+    // A modern client cancels by disconnecting, which frees the call's slot.
     drop(client);
     assert_eq!(gate.await_outcomes(1).await, ["cancelled"]);
     let mut again = gate.ask(&echo(&grant)).await;
@@ -56,7 +56,7 @@ async fn a_node_with_all_its_calls_on_their_way_is_busy_and_recovers() {
     gate.stop().await;
 }
 
-/// `Refusal::Busy`, by the connections to one server. What was charged goes back.
+/// `Refusal::Busy`, caused by the limit on connections to one server. The charge is refunded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_finds_no_connection_to_its_server_costs_nothing() {
     let edit = |config: &mut tollbook_control::config::Config| {
@@ -107,19 +107,19 @@ async fn below_the_disk_reserve_no_intent_and_no_list_is_taken() {
         "the disk that stores the audit log is full",
     );
     assert_eq!(gate.records("intent").len() + gate.records("list").len(), 0);
-    // What takes rights away is taken all the same.
+    // A revocation is still accepted.
     gate.trial.revoke(grant.id).await.unwrap();
     assert_eq!(gate.ask(&echo(&grant)).await.status, 401);
     assert_eq!(gate.trial.sample.total(), 0);
     gate.stop().await;
 }
 
-/// `Refusal::Draining`. What hangs past the drain deadline is closed as unknown.
+/// `Refusal::Draining`. A call that outlasts the drain timeout is recorded as unknown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_node_refuses_what_is_new_and_closes_what_hangs_as_unknown() {
     let gate = Gate::start().await;
     let grant = gate.grant(ALLOW).await;
-    // A connection whose request has begun before the stop and goes on after it.
+    // A request that starts before the shutdown and is completed during it.
     let mut late = Client::connect(gate.address()).await;
     let request = echo(&grant).bytes();
     late.send(&request[..20]).await;
@@ -132,7 +132,7 @@ async fn a_stopping_node_refuses_what_is_new_and_closes_what_hangs_as_unknown() 
         late.send(&request[20..]).await;
         let response = late.response().await.expect("an answer");
         assert_unavailable(&response, &json!(1), "this node is stopping");
-        // Nobody else gets in.
+        // Both connections are then closed.
         late.closed().await;
         hangs.closed().await;
     };
@@ -168,7 +168,7 @@ async fn without_a_book_nothing_passes() {
     let why = "the call could not be recorded in the audit log";
     let response = gate.ask(&echo(&grant)).await;
     assert_unavailable(&response, &json!(1), why);
-    // What passes unrecorded, too: this node may have missed a revocation.
+    // Unrecorded requests are rejected too, since this node may have missed a revocation.
     let ping = r#"{"jsonrpc":"2.0","id":"p","method":"ping"}"#;
     let response = gate.ask(&Ask::legacy(&grant, Some(&session), ping)).await;
     assert_unavailable(&response, &json!("p"), why);
@@ -176,7 +176,7 @@ async fn without_a_book_nothing_passes() {
     assert_eq!(gate.records("intent").len(), 0);
 }
 
-/// `Refusal::PastAdmit`. The intent that commits too late is closed as not sent, and refunded.
+/// `Refusal::PastAdmit`. An intent that commits too late is recorded as not sent, and refunded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_intent_that_commits_too_late_is_never_forwarded_and_costs_nothing() {
     let barrier = Barrier::for_intents();
@@ -200,8 +200,8 @@ async fn an_intent_that_commits_too_late_is_never_forwarded_and_costs_nothing() 
     gate.stop().await;
 }
 
-/// `Refusal::Stale`. The policy changes between the decision and its admission, as often as the
-/// gate decides.
+/// `Refusal::Stale`. The policy changes between a call's decision and its admission. The call is
+/// evaluated again only if `limits.decisions` allows another attempt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_decided_under_a_policy_that_has_changed_is_decided_again_or_refused() {
     const DENY: &str = r#"{"version":"1","default":"deny"}"#;
@@ -216,8 +216,8 @@ async fn a_call_decided_under_a_policy_that_has_changed_is_decided_again_or_refu
             let policy = tollbook_policy::check(text).unwrap();
             cluster.commit(&Command::PolicyPut(policy_put("test", name, text, &policy)))
         };
-        // The book stands still at an entry about something else; behind it waits the change,
-        // and behind that the call, which was decided before either.
+        // Pause the log at an unrelated entry. The policy change queues behind it, and then the
+        // call, which is evaluated before the change applies.
         barrier.shut();
         let first = put("unrelated", ALLOW);
         barrier.holds().await;
@@ -225,7 +225,7 @@ async fn a_call_decided_under_a_policy_that_has_changed_is_decided_again_or_refu
         let size = gate.size();
         let mut client = Client::connect(gate.address()).await;
         client.send(&echo(&grant).bytes()).await;
-        // The call was decided once a second one, sent after it, has been looked at.
+        // Once a later request has been answered, the call has been evaluated.
         let nobody = Token::generate(TokenClass::Grant).unwrap();
         let ask_nobody = echo(&grant).set("Authorization", &format!("Bearer {}", nobody.expose()));
         assert_eq!(gate.ask(&ask_nobody).await.status, 401);
@@ -249,7 +249,7 @@ async fn a_call_decided_under_a_policy_that_has_changed_is_decided_again_or_refu
     }
 }
 
-/// Q7: a counter is the grant's and the counter's name, not the policy's text.
+/// Q7 in `attacks.md`: a counter belongs to its grant and name, not to the policy's text.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edit_of_the_policy_resets_no_counter() {
     let gate = Gate::start().await;
@@ -259,7 +259,7 @@ async fn an_edit_of_the_policy_resets_no_counter() {
     gate.trial.apply("policy-0", &edited).await.unwrap();
     let response = gate.ask(&echo(&grant)).await;
     assert_eq!(response.seen(), "[POLICY DENIED] Spent anew.");
-    // Raised by one, there is one more; without the limit and with it again, still none.
+    // Raising the limit by one allows one more call. Removing and restoring it resets nothing.
     let raised = edited.replace("\"max\":1", "\"max\":2");
     gate.trial.apply("policy-0", &raised).await.unwrap();
     assert_eq!(gate.ask(&echo(&grant)).await.seen(), "hi");
@@ -338,7 +338,7 @@ async fn a_body_or_a_head_that_does_not_come_ends_the_wait() {
         response.json(),
         json!({ "jsonrpc": "2.0", "id": null, "error": error })
     );
-    // The byte that was missing must not be taken for the next request.
+    // The late byte must not be parsed as the start of the next request.
     client.send(&bytes[bytes.len() - 1..]).await;
     client.closed().await;
     for part in [0, 4, 60] {
@@ -350,8 +350,8 @@ async fn a_body_or_a_head_that_does_not_come_ends_the_wait() {
     gate.stop().await;
 }
 
-/// `Refusal::ClockJumped`. The entry that finds the jump is still stamped by elapsed time, so that
-/// no window ends and no grant expires by it.
+/// `Refusal::ClockJumped`. The entry that detects the jump is still stamped by elapsed time, so the
+/// jump ends no window and expires no grant.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clock_that_jumps_freezes_no_window_and_expires_no_grant() {
     let moved: &'static AtomicU64 = Box::leak(Box::new(AtomicU64::new(0)));
@@ -366,7 +366,7 @@ async fn a_clock_that_jumps_freezes_no_window_and_expires_no_grant() {
     .await;
     let (grant, once) = (gate.grant(ALLOW).await, gate.grant(ONCE).await);
     assert_eq!(gate.ask(&echo(&once)).await.seen(), "hi");
-    // Half an hour: the grants would live, the clock is not to be believed all the same.
+    // Half an hour would not expire the grants, but the clock is distrusted all the same.
     moved.store(1_800_000_000, Ordering::Relaxed);
     gate.trial.apply("unrelated", ALLOW).await.unwrap();
     let before = gate.records("admin").pop().unwrap()["t"].clone();
@@ -378,7 +378,7 @@ async fn a_clock_that_jumps_freezes_no_window_and_expires_no_grant() {
     );
     assert!(gate.trial.running.node.unready().contains(&"clock"));
     assert_eq!(gate.trial.sample.total(), 1);
-    // The clock is set right: the next entry finds that out, and the log's time never left.
+    // Restore the clock. The next entry detects that, and the log's time never jumped.
     moved.store(0, Ordering::Relaxed);
     gate.trial
         .apply("unrelated", r#"{"version":"1"}"#)
@@ -483,7 +483,7 @@ async fn a_grant_without_a_policy_or_with_one_that_is_not_there_denies_all() {
     let gate = Gate::start().await;
     for policy in [None, Some("nowhere")] {
         let Ok(grant) = gate.trial.grant("bare", gate.trial.server, policy).await else {
-            // A node that does not take a grant for a policy that is not there is as strict.
+            // Refusing to create a grant for a missing policy is just as strict.
             assert!(policy.is_some());
             continue;
         };
@@ -519,7 +519,7 @@ async fn two_nodes_do_not_share_a_directory_or_a_port() {
         .unwrap_err();
     let wanted = format!("cannot listen on `127.0.0.1:{port}`");
     assert!(error.to_string().starts_with(&wanted), "{error}");
-    // The one that was there first has not noticed.
+    // The first node is unaffected.
     trial.apply("all", ALLOW).await.unwrap();
     let grant = trial.grant("all", trial.server, Some("all")).await.unwrap();
     assert_eq!(ask(trial.running.data, &echo(&grant)).await.seen(), "hi");

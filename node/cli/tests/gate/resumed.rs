@@ -1,4 +1,4 @@
-//! Clients whose connection broke in the middle of a call, and who come back for the answer.
+//! Clients that resume a call's stream after their connection broke.
 
 use std::sync::Mutex;
 
@@ -13,11 +13,11 @@ use crate::upstream::{Act, Fake, Heard, LAST_CHUNK, chunk, stream_head};
 
 const FINAL: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#;
 const PRIMING: &str = "id: 5\ndata:\n\n";
-/// One tool, and no stream that anybody asked for.
+/// Allows one tool, and does not explicitly allow listening.
 const ONE_TOOL: &str = r#"{"version":"1","tools":{"report":{}}}"#;
 
-/// A call whose client has seen the first event, before a server that says what it is fed: on the
-/// call's stream, and on the one by which the client comes back.
+/// A call whose client has received the first event. The test feeds the server's two streams: the
+/// call's own (`call`) and the resumed one (`rest`).
 struct Broken {
     gate: Gate,
     server: Fake,
@@ -72,7 +72,7 @@ impl Broken {
         }
     }
 
-    /// The client hangs up, and asks for what came after this event.
+    /// Disconnects the client, and resumes after the event `last`.
     async fn come_back(&mut self, last: &str) {
         self.client = Client::connect(self.gate.address()).await;
         let mut get = Ask::legacy(&self.grant, Some(&self.session), "").add("Last-Event-ID", last);
@@ -107,14 +107,14 @@ async fn an_answer_that_the_client_missed_passes_again_and_no_other_does() {
         Broken::say(&broken.rest, "6", FINAL).await;
         assert_eq!(broken.client.head().await.expect("a head").status, 200);
         let told = broken.client.rest().await;
-        // What the server says beside calls is for those whose policy lets them listen.
+        // Server-initiated notifications only reach grants whose policy allows listening.
         let news = if policy == ALLOW {
             format!("id: x\ndata: {changed}\n\n")
         } else {
             String::new()
         };
         assert_eq!(told, format!("{news}id: 6\ndata: {FINAL}\n\n"));
-        // The book is sealed by the clock, whatever the client does.
+        // Ignore the seal and state records, which are written periodically.
         let mut since = broken.gate.records_from(size);
         since.retain(|record| !["seal", "state"].contains(&record["k"].as_str().unwrap()));
         assert!(since.is_empty(), "it is on record already: {since:?}");
@@ -126,7 +126,7 @@ async fn an_answer_that_the_client_missed_passes_again_and_no_other_does() {
 async fn a_client_that_comes_back_during_its_call_goes_on_with_it() {
     let mut broken = Broken::start(ONE_TOOL).await;
     broken.come_back("5").await;
-    // Servers refuse a second connection to the same stream.
+    // Servers reject a second connection to the same stream, so the gateway must close the first.
     until("the gate to let go", || broken.server.hung_up() == 1).await;
     assert_eq!(broken.gate.await_outcomes(1).await, ["detached"]);
     let progress = r#"{"jsonrpc":"2.0","method":"notifications/progress","params":{}}"#;
@@ -149,7 +149,7 @@ async fn a_servers_connection_that_breaks_between_events_is_one_to_come_back_fro
     let mut broken = Broken::start(ONE_TOOL).await;
     let (gone, _nobody) = mpsc::channel(1);
     drop(std::mem::replace(&mut broken.call, gone));
-    // No end mark came. The client's stream ends in good order, so that it asks for the rest.
+    // The server's stream was cut. The client's ends cleanly, so that the client resumes it.
     assert_eq!(broken.client.rest().await, "");
     assert_eq!(broken.gate.outcomes(), ["detached"]);
     broken.come_back("5").await;

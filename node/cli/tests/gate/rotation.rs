@@ -1,4 +1,4 @@
-//! A grant's token that another one takes the place of.
+//! Rotation of a grant's token.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +14,7 @@ use crate::gate::{ALLOW, Gate};
 
 const SECOND_US: u64 = 1_000_000;
 
-/// The grant with a new token; the one before stays valid for `overlap_us`.
+/// Rotates the grant's token. The previous one stays valid for `overlap_us`.
 async fn rotate(gate: &Gate, grant: &Granted, overlap_us: u64) -> Granted {
     let token = Token::generate_for(TokenClass::Grant, grant.id.0).unwrap();
     let node = &gate.trial.running.node;
@@ -58,12 +58,12 @@ async fn both_tokens_open_the_gate_until_the_overlap_ends_and_then_one() {
     assert_eq!(call(&gate, &second).await, 200);
     assert_eq!(call(&gate, &other).await, 200);
 
-    // The next rotation ends the first token: there are never three.
+    // The next rotation invalidates the first token: at most two are valid.
     let third = rotate(&gate, &second, 8 * SECOND_US).await;
     assert_eq!(call(&gate, &first).await, 401);
     assert_eq!(call(&gate, &second).await, 200);
     assert_eq!(call(&gate, &third).await, 200);
-    // The end of the overlap needs no entry of the log. Nine seconds are no jump.
+    // The overlap ends without a Raft entry. Nine seconds do not count as a clock jump.
     moved.store(9 * SECOND_US, Ordering::Relaxed);
     assert_eq!(call(&gate, &second).await, 401);
     assert_eq!(call(&gate, &third).await, 200);
@@ -84,7 +84,7 @@ async fn without_an_overlap_the_former_token_ends_and_a_revoke_ends_both() {
     for ended in [&first, &second, &third] {
         assert_eq!(call(&gate, ended).await, 401);
     }
-    // A secret that nobody has opens nothing, during an overlap or not.
+    // A wrong secret is rejected during an overlap too.
     let lost = gate.grant(ALLOW).await;
     rotate(&gate, &lost, 3600 * SECOND_US).await;
     let forged = Granted {

@@ -1,4 +1,4 @@
-//! The published calls under the published policies, through the gate.
+//! Runs the published calls under the published policies, through the gateway.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,15 +12,15 @@ use crate::client::{Ask, Client};
 use crate::gate::Gate;
 
 const CALLS: &str = include_str!("../../../policy/tests/data/calls.jsonl");
-/// Tools that the sample server does not have; it counts their calls only in all.
+/// Tools that the sample server does not have. It counts their calls only in its total.
 const LACKING: [&str; 1] = ["List_Issues"];
 
-/// One published call and what it comes to.
+/// One published call and its expected decision.
 #[derive(Debug, Deserialize)]
 struct Row<'a> {
     policy: String,
     tool: String,
-    /// As it is written: `1000.0` must not become `1000` on the way.
+    /// Raw text, because `1000.0` must not become `1000`.
     #[serde(borrow)]
     arguments: &'a RawValue,
     verdict: String,
@@ -29,7 +29,7 @@ struct Row<'a> {
 }
 
 impl Row<'_> {
-    /// What the agent reads where the call is denied.
+    /// The text that the agent reads if the call is denied.
     fn denial(&self) -> Option<String> {
         let rule = self.rule.as_deref()?;
         if rule.starts_with("/hide/") {
@@ -46,7 +46,7 @@ async fn grant(gate: &Gate, policy: &str) -> Granted {
     gate.grant(&text).await
 }
 
-/// Programs that write policies write every member, also where they have no text.
+/// Policy generators write every field, even when its text is empty.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_message_is_none() {
     let gate = Gate::start().await;

@@ -1,4 +1,4 @@
-//! Servers that are not there, refuse the gate, break off or talk rubbish.
+//! Servers that are down, reject the gateway, disconnect or send invalid responses.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ async fn a_server_that_is_not_there_costs_nothing() {
     gate.stop().await;
 }
 
-/// `Refusal::UpstreamRefused`. It may count as run: the quota is kept.
+/// `Refusal::UpstreamRefused`. The call may have run, so its quota is not refunded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_refuses_the_gate_tells_the_client_nothing_to_act_on() {
     let gate = Gate::start().await;
@@ -70,10 +70,11 @@ async fn a_server_that_refuses_the_gate_tells_the_client_nothing_to_act_on() {
     gate.stop().await;
 }
 
-/// The whole answer to our calls.
+/// A valid response to the calls here.
 const OURS: &str = r#"{"jsonrpc":"2.0","id":1,"result":{}}"#;
 
-/// What it does, the outcome and cause that this is, what the client hears of it, and the doing.
+/// Each case: its name, the outcome's status and cause, part of the client's error, and what the
+/// server does.
 #[rustfmt::skip]
 fn broken_answers() -> Vec<([&'static str; 4], Act)> {
     let unreadable = |what, said, answer: &str| {
@@ -116,8 +117,8 @@ fn broken_answers() -> Vec<([&'static str; 4], Act)> {
     ]
 }
 
-/// `Refusal::Unanswered`. Whatever a server does with a call that was sent, the client and the book
-/// are told what it was, the call is sent once, and its quota is spent.
+/// `Refusal::Unanswered`. However a server fails on a call that was sent, the client and the audit
+/// log get the cause, the call is sent only once, and its quota is spent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_breaks_off_or_talks_rubbish_is_told_as_what_it_did() {
     let edit = |config: &mut tollbook_control::config::Config| {
@@ -130,7 +131,7 @@ async fn a_server_that_breaks_off_or_talks_rubbish_is_told_as_what_it_did() {
     for ([what, status, cause, said], act) in cases {
         let act = std::sync::Mutex::new(Some(act));
         let take = move || act.lock().unwrap().take();
-        // Asked a second time, it would do well: then the call was sent twice.
+        // A second request would succeed, which would reveal that the call was sent twice.
         let script = move |_heard: &Heard| take().unwrap_or_else(|| Act::Say(json(OURS)));
         let server = Fake::start(script).await;
         let grant = gate
@@ -156,7 +157,7 @@ async fn a_server_that_breaks_off_or_talks_rubbish_is_told_as_what_it_did() {
     gate.stop().await;
 }
 
-/// The sample server itself closes the connection of this tool's calls.
+/// The sample server closes the connection when `crash` is called.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tool_that_takes_its_server_down_is_called_once() {
     let gate = Gate::start().await;
@@ -165,7 +166,7 @@ async fn a_tool_that_takes_its_server_down_is_called_once() {
     assert_unanswered(&response, "closed the connection");
     assert_eq!(gate.trial.sample.calls("crash"), 1);
     assert_eq!(gate.outcomes(), ["upstream_down"]);
-    // Its own complaint is a result like any other.
+    // The server's own errors are passed on like any other result.
     let response = gate
         .ask(&Ask::call(&grant, "fail", r#"{"text":"x"}"#))
         .await;
@@ -179,7 +180,7 @@ async fn a_tool_that_takes_its_server_down_is_called_once() {
     gate.stop().await;
 }
 
-/// Answers to `tools/list`, and what the client hears of each.
+/// Bad responses to `tools/list`, each with the error that the client gets.
 fn unreadable_lists() -> Vec<(Vec<u8>, &'static str)> {
     let tools = r#"[{"name":"secret_tool","inputSchema":{}}]"#;
     let list = format!(r#"{{"jsonrpc":"2.0","id":1,"result":{{"tools":{tools}}}}}"#);
@@ -212,7 +213,7 @@ fn unreadable_lists() -> Vec<(Vec<u8>, &'static str)> {
             events("data: rubbish\n\n"),
             "the server responded with something other than a JSON-RPC message",
         ),
-        // Encoded though nothing but identity was asked for, or not whole.
+        // Compressed although only `identity` was accepted, or incomplete.
         (
             encoded("br", &list),
             "the server responded with an encoding that the gateway did not request (`br`)",
@@ -238,7 +239,8 @@ fn unreadable_lists() -> Vec<(Vec<u8>, &'static str)> {
     ]
 }
 
-/// `Refusal::ListUnreadable`, `Refusal::UpstreamBroken`. What cannot be filtered is not shown.
+/// `Refusal::ListUnreadable`, `Refusal::UpstreamBroken`. A list that cannot be filtered is not
+/// shown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_that_cannot_be_read_in_one_way_is_not_shown() {
     let gate = Gate::with(|config| config.deadlines.call = Duration::from_millis(400)).await;
@@ -261,7 +263,7 @@ async fn a_list_that_cannot_be_read_in_one_way_is_not_shown() {
     gate.stop().await;
 }
 
-/// What only one tool has wrong costs the others nothing, in a body and in an event.
+/// One malformed tool does not affect the others, in a JSON body or in an event.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tool_that_cannot_be_read_in_one_way_hides_no_other() {
     let gate = Gate::start().await;
@@ -298,7 +300,8 @@ async fn a_tool_that_cannot_be_read_in_one_way_hides_no_other() {
     gate.stop().await;
 }
 
-/// U5: by 2025-11-25 an error sends the user to an URL, as an elicitation does.
+/// U5 in `attacks.md`: in MCP 2025-11-25, an error can send the user to a URL, just as an
+/// elicitation does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_error_that_wants_an_url_opened_is_an_elicitation() {
     let gate = Gate::start().await;
@@ -342,7 +345,7 @@ async fn an_error_that_wants_an_url_opened_is_an_elicitation() {
             assert!(!told.contains(link), "{body}: {shown}: {told}");
         }
         let told = gate.ask(&Ask::legacy(&allowed, None, call)).await.text();
-        // A server that refuses the gate itself is nothing for a client to act on.
+        // A 403 rejects the gateway itself, so its body is never passed to the client.
         assert_eq!(
             told.contains(link),
             !shown.contains("403"),
@@ -352,8 +355,8 @@ async fn an_error_that_wants_an_url_opened_is_an_elicitation() {
     gate.stop().await;
 }
 
-/// U5: what passes unrecorded is answered by its answer and by nothing else. Clients take a request
-/// of the server's out of any reply, so it must not stand where a `ping` is answered.
+/// U5 in `attacks.md`: an unrecorded request, such as `ping`, gets only its own response. Clients
+/// act on a server's request in any response, so none may be passed on there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_reply_smuggles_a_servers_request_past_the_policy() {
     let gate = Gate::start().await;
@@ -404,8 +407,8 @@ async fn no_reply_smuggles_a_servers_request_past_the_policy() {
     gate.stop().await;
 }
 
-/// `Refusal::UpstreamBroken`. What ran nothing may be asked again, so the client is not told that
-/// something may have run.
+/// `Refusal::UpstreamBroken`. These requests have no side effects and are safe to retry, so the
+/// error does not say that something may have run.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unrecorded_request_whose_answer_breaks_off_may_be_asked_again() {
     let gate = Gate::with(|config| config.deadlines.call = Duration::from_millis(300)).await;
@@ -441,7 +444,7 @@ async fn an_unrecorded_request_whose_answer_breaks_off_may_be_asked_again() {
     gate.stop().await;
 }
 
-/// Common servers close a connection that idles, and do not say so before.
+/// Common servers close idle connections without warning.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_closes_kept_connections_gets_every_call_once() {
     let gate = Gate::start().await;
@@ -452,7 +455,7 @@ async fn a_server_that_closes_kept_connections_gets_every_call_once() {
     for at in 1..=30 {
         let response = gate.ask(&echo(&grant)).await;
         assert_eq!(response.status, 200, "{}", response.text());
-        // A call that crosses the closing may have run; none is sent again to find out.
+        // A call that races with the close may have run, so it is never resent.
         assert!(
             server.heard().len() <= at,
             "{} of {at} calls",
@@ -468,7 +471,7 @@ async fn a_server_that_closes_kept_connections_gets_every_call_once() {
     gate.stop().await;
 }
 
-/// A server that moves keeps its grants and its path; the next call goes to the new place.
+/// A server whose URL changes keeps its grants and endpoint. The next call goes to the new URL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_moves_is_called_where_it_is() {
     let gate = Gate::start().await;
@@ -493,8 +496,8 @@ async fn a_server_that_moves_is_called_where_it_is() {
     gate.stop().await;
 }
 
-/// A company's servers tell tenants apart by a header of the client's. Only what the definition
-/// names passes, and never what is between the client and the gate.
+/// Some servers identify the tenant by a client's header. Only headers that the server's definition
+/// names are forwarded, and never those that are meant for the gateway.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn headers_that_a_definition_names_reach_the_server() {
     let gate = Gate::start().await;
@@ -529,7 +532,7 @@ async fn headers_that_a_definition_names_reach_the_server() {
         (None, None)
     );
     assert_eq!(heard.header("authorization"), None);
-    // Which of two would the server believe?
+    // A duplicate header is rejected, because the server might use either value.
     ask.headers
         .push(("x-tenant".to_owned(), "other".to_owned()));
     let twice = gate.ask(&ask).await;

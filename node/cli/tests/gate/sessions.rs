@@ -1,4 +1,4 @@
-//! Sessions of the legacy era, lists of tools, and which headers pass.
+//! Legacy sessions, tool lists, and header forwarding.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use crate::client::{Ask, META, Response};
 use crate::gate::{ALLOW, Gate};
 use crate::upstream::{Act, Fake, Heard, events, json};
 
-/// Of the sample's tools this shows two.
+/// Shows only the sample server's tools that it lists.
 const TWO: &str = r#"{"version":"1","default":"deny","hide":["echo"],
     "tools":{"list_channels":{},"post_message":{},"delete_pod":{"deny":"no"}}}"#;
 
@@ -22,7 +22,7 @@ fn names(list: &Value) -> Vec<&str> {
         .collect()
 }
 
-/// The message of a reply, whether it came as JSON or as one event.
+/// The message in a response, whether it came as JSON or as one event.
 fn message(response: &Response) -> Value {
     let text = response.text();
     let data = text.lines().find_map(|line| line.strip_prefix("data: "));
@@ -34,7 +34,7 @@ async fn a_session_is_sealed_for_its_grant_and_ends_with_delete() {
     let gate = Gate::start().await;
     let (grant, other) = (gate.grant(ALLOW).await, gate.grant(ALLOW).await);
     let (one, two) = (gate.initialize(&grant).await, gate.initialize(&grant).await);
-    // Not the server's own id, which is a UUID, and never the same twice.
+    // The client's session ID is unique, and is not the server's own, which is a UUID.
     assert!(
         uuid::Uuid::parse_str(&one).is_err() && one.len() > 64,
         "{one}"
@@ -46,7 +46,7 @@ async fn a_session_is_sealed_for_its_grant_and_ends_with_delete() {
             (response.status, response.json()["result"].clone()),
             (200, json!({}))
         );
-        // A client is never told the server's id, nor given another.
+        // Later responses carry neither the server's ID nor a new one.
         assert_eq!(response.header("mcp-session-id"), None);
         let stolen = gate.ask(&Ask::legacy(&other, Some(session), ping(1))).await;
         assert_eq!(stolen.status, 404);
@@ -69,7 +69,7 @@ async fn a_session_is_sealed_for_its_grant_and_ends_with_delete() {
     let mut delete = Ask::legacy(&grant, Some(&one), "");
     delete.line = delete.line.replace("POST", "DELETE");
     assert_eq!(gate.ask(&delete).await.status, 204);
-    // The server knows it no more and says so; the other one goes on.
+    // The server no longer knows the deleted session. The other session continues.
     assert_eq!(
         gate.ask(&Ask::legacy(&grant, Some(&one), ping(3)))
             .await
@@ -82,7 +82,7 @@ async fn a_session_is_sealed_for_its_grant_and_ends_with_delete() {
             .status,
         200
     );
-    // A call on a session is tied to it in the book, by a hash and not by its id.
+    // The audit log links a call to its session by a hash, not by the session ID.
     let call = Ask::legacy_call(&grant, Some(&two), "echo", r#"{"text":"x"}"#);
     assert_eq!(gate.ask(&call).await.seen(), "x");
     let intent = gate.records("intent").pop().unwrap();
@@ -91,7 +91,7 @@ async fn a_session_is_sealed_for_its_grant_and_ends_with_delete() {
     gate.stop().await;
 }
 
-/// Some servers answer `initialize` by a stream: the session must be sealed there too.
+/// Some servers respond to `initialize` with a stream. Its session ID must be encrypted too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_that_a_stream_opens_is_sealed_too() {
     let gate = Gate::start().await;
@@ -138,7 +138,7 @@ async fn a_list_shows_what_the_policy_permits_in_both_eras_and_is_in_the_book() 
         let (by_legacy, by_modern) = (by_legacy.json(), by_modern.json());
         assert_eq!(names(&by_legacy), names(&by_modern));
         assert_eq!(by_legacy["id"], "l");
-        // Per grant, so nobody may keep it for others, nor for long.
+        // The list depends on the grant, so it may only be cached privately and briefly.
         assert_eq!(by_modern["result"]["cacheScope"], "private");
         assert!(
             by_modern["result"]["ttlMs"].as_u64().unwrap() <= 30_000,
@@ -151,7 +151,7 @@ async fn a_list_shows_what_the_policy_permits_in_both_eras_and_is_in_the_book() 
     assert_eq!(by_name(&shown[1]), "");
     let total = shown[2].as_array().unwrap().len();
     assert!(total > 30, "{total} tools");
-    // What is shown is as the server wrote it.
+    // The tools that are shown are unchanged.
     for tool in shown[0].as_array().unwrap() {
         assert!(shown[2].as_array().unwrap().contains(tool), "{tool}");
     }
@@ -194,7 +194,7 @@ async fn a_list_in_a_stream_is_filtered_too_and_hides_nothing_in_other_events() 
         for hidden in ["\"echo\"", "post_message", "sampling", "\"Name\"", ":5}"] {
             assert!(!text.contains(hidden), "{hidden} in {text}");
         }
-        // The shown one keeps its bytes, and the next page can be asked for.
+        // The visible tool keeps its exact bytes, and the cursor is preserved.
         assert!(
             text.contains(r#"{"name":"list_channels","x": 1.0}"#),
             "{text}"
@@ -208,14 +208,15 @@ async fn a_list_in_a_stream_is_filtered_too_and_hides_nothing_in_other_events() 
         } else {
             assert_eq!(names(&message(&response)), ["list_channels"]);
         }
-        // No reply is encoded, whatever a client would take: it could not be filtered.
+        // The gateway never asks for compression, since it must be able to filter the response.
         let asked = server.heard().remove(0);
         assert_eq!(asked.header("accept-encoding"), Some("identity"));
     }
     gate.stop().await;
 }
 
-/// A6, H5, H6: only named headers pass, and none that a client could route or log in by.
+/// H5 and H6 in `attacks.md`: only allowlisted headers are forwarded, and none that could affect
+/// routing or authentication.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_sees_no_token_and_no_header_that_it_was_not_meant_to() {
     let gate = Gate::start().await;
@@ -274,14 +275,14 @@ async fn a_server_sees_no_token_and_no_header_that_it_was_not_meant_to() {
             heard.header("host"),
             Some(server.address.to_string().as_str())
         );
-        // What was judged is what is sent, byte for byte.
+        // The server gets exactly the bytes that were evaluated.
         assert_eq!(heard.body.as_bytes(), ask.body);
     }
     gate.stop().await;
 }
 
-/// The 400 of a legacy-only server is what a dual-era client falls back on. Its error gets the id
-/// that it answers, or some clients would wait on.
+/// A client that supports both eras falls back when a legacy-only server responds with 400. The
+/// gateway adds the request's ID to the error, or else some clients would keep waiting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_server_says_of_a_request_that_it_did_not_take_passes() {
     let gate = Gate::start().await;

@@ -1,5 +1,5 @@
-//! Replies that come as events: what passes at once, what waits for the book, what never passes,
-//! and what a client that hangs up leaves behind.
+//! SSE responses: which events pass at once, which wait for the audit log and which are dropped,
+//! and what happens when a client disconnects.
 
 use std::time::Duration;
 
@@ -19,14 +19,14 @@ const PROGRESS: &str = concat!(
     r#"{"jsonrpc":"2.0","method":"notifications/progress","#,
     r#""params":{"progressToken":1,"progress":1}}"#
 );
-/// For what must not come.
+/// How long to wait for something that must not happen.
 const MOMENT: Duration = Duration::from_millis(150);
 
 fn event(message: &str) -> String {
     format!("event: message\ndata: {message}\n\n")
 }
 
-/// A gate before a server that says what the test feeds it, and a client whose call is there.
+/// A gateway, a server that streams what the test feeds it, and a client whose call has reached it.
 struct Fed {
     gate: Gate,
     server: Fake,
@@ -69,7 +69,7 @@ impl Fed {
             .expect("the server listens");
     }
 
-    /// Begins a stream, and waits until the client has its head and first event.
+    /// Starts a stream, and waits until the client has its headers and first event.
     async fn begin(&mut self) {
         self.feed(stream_head()).await;
         self.feed(chunk(": hello\n\n")).await;
@@ -79,7 +79,7 @@ impl Fed {
         assert_eq!(self.client.until("\n\n").await, ": hello\n\n");
     }
 
-    /// Waits until the gate has closed the server's connection.
+    /// Waits until the gateway has closed the connection to the server.
     async fn cancelled(&self) {
         until("the gate to hang up", || self.server.hung_up() == 1).await;
     }
@@ -95,7 +95,7 @@ async fn events_pass_byte_for_byte_as_they_come_and_the_final_one_after_its_reco
     for modern in [false, true] {
         let mut fed = Fed::start(modern).await;
         fed.begin().await;
-        // Ids, retries, comments, any line ends and pieces of any size pass as they are.
+        // IDs, retries, comments and line endings pass unchanged, however the bytes are chunked.
         let strange =
             format!("id: 7\r\nretry: 10\r\ndata:\r\n\r\n: still here\n\nid:8\ndata:{PROGRESS}\n\n");
         for piece in strange.as_bytes().chunks(7) {
@@ -106,7 +106,7 @@ async fn events_pass_byte_for_byte_as_they_come_and_the_final_one_after_its_reco
         let last = format!("id: 9\ndata: {FINAL}\n\n");
         fed.feed([chunk(&last), LAST_CHUNK.to_vec()].concat()).await;
         assert_eq!(fed.client.until("\n\n").await, last);
-        // At the very moment that the client has it, the book says so.
+        // By the time the client has the result, its outcome is in the audit log.
         assert_eq!(fed.gate.outcomes(), ["ok"]);
         assert_eq!(fed.client.rest().await, "");
         fed.stop().await;
@@ -144,8 +144,8 @@ async fn no_result_is_released_while_its_outcome_is_not_in_the_book() {
     }
 }
 
-/// `Refusal::Unsettled`. Past the outcome deadline the final event is replaced: the call may have
-/// run.
+/// `Refusal::Unsettled`. After the outcome timeout, the final event is replaced by an error that
+/// says that the call may have run.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_result_whose_outcome_does_not_commit_in_time_is_withheld() {
     for streamed in [false, true] {
@@ -175,7 +175,7 @@ async fn a_result_whose_outcome_does_not_commit_in_time_is_withheld() {
         };
         assert_unknown(&body);
         barrier.open();
-        // The book has it all the same, for whoever settles it.
+        // The outcome is still recorded, so the call can be reconciled later.
         assert_eq!(fed.gate.await_outcomes(1).await, ["ok"]);
         fed.stop().await;
     }
@@ -220,7 +220,7 @@ async fn a_servers_request_is_withheld_and_answered_to_the_server() {
         ];
         wanted.sort();
         assert_eq!(told, wanted);
-        // An answer to somebody else, a batch and rubbish on this stream are not for the client.
+        // Responses to other requests, batches and ambiguous messages do not reach the client.
         for other in [
             r#"{"jsonrpc":"2.0","id":2,"result":{"secret":1}}"#,
             r#"{"jsonrpc":"2.0","id":"1","result":{"secret":1}}"#,
@@ -238,7 +238,8 @@ async fn a_servers_request_is_withheld_and_answered_to_the_server() {
     }
 }
 
-/// A policy may let one through: then the client's answer passes, once, and only on its session.
+/// If the policy allows a server's request, the client's response passes once, and only in its
+/// session.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_servers_request_that_the_policy_allows_is_answered_once() {
     let policy =
@@ -278,8 +279,8 @@ async fn a_servers_request_that_the_policy_allows_is_answered_once() {
     assert_eq!(client.until("\n\n").await, asked);
     let answer = r#"{"jsonrpc":"2.0","id":"s","result":{"role":"assistant"}}"#;
     let other = gate.initialize(&grant).await;
-    // The server gives every session the same id, as bad ones do: another grant's answer is still
-    // not this one's.
+    // This faulty server gives every session the same ID. Another grant's response must still not
+    // be forwarded.
     let stranger = gate.grant_for(id, policy).await;
     let foreign = gate.initialize(&stranger).await;
     for (grant, session) in [
@@ -288,7 +289,7 @@ async fn a_servers_request_that_the_policy_allows_is_answered_once() {
         (&grant, Some(&session)),
         (&grant, Some(&other)),
     ] {
-        // Anything else would end some clients' sessions, so who is refused is not told.
+        // Dropped responses get 202 too, since any other status would end some clients' sessions.
         let answer = Ask::legacy(grant, session.map(String::as_str), answer);
         assert_eq!(gate.ask(&answer).await.status, 202);
     }
@@ -321,7 +322,7 @@ async fn a_legacy_client_that_hangs_up_does_not_cancel_its_call() {
             client,
         } = fed;
         drop(client);
-        // What would cancel it comes within a moment.
+        // A cancellation would happen within `MOMENT`.
         tokio::time::timeout(MOMENT, until("a hang-up", || server.hung_up() > 0))
             .await
             .expect_err("the gate hung up on the server");
@@ -367,7 +368,7 @@ async fn a_stream_that_ends_without_its_answer_is_told_as_that_or_detached() {
     let ended =
         "the server ended without sending a response; the call may have run; do not repeat it";
     let cases = [
-        // What comes, the outcome, and what the client hears.
+        // The server's response, the outcome, and the error that the client gets.
         (events(": nothing\n\n"), "upstream_down", ended),
         (events(&event(PROGRESS)), "upstream_down", ended),
         (events(&format!("data: {FINAL}")), "upstream_down", ended),
@@ -377,7 +378,7 @@ async fn a_stream_that_ends_without_its_answer_is_told_as_that_or_detached() {
             "the server closed the connection before its response was complete; the call may have \
              run; do not repeat it",
         ),
-        // The server might deliver the rest elsewhere, where no client can fetch it.
+        // After an event ID the server might resume the stream, but this client cannot fetch it.
         (events("id: 5\ndata:\n\n"), "detached", UNKNOWN),
         (
             events(&format!("id: 5\ndata: {PROGRESS}\n\n")),
@@ -406,15 +407,15 @@ async fn a_stream_that_ends_without_its_answer_is_told_as_that_or_detached() {
     gate.stop().await;
 }
 
-/// Some clients end lines where the standard does not; what they would read as a second event's
-/// line is escaped or gone, and in the result it means the same.
+/// Some clients split lines at characters that the SSE standard does not. The gateway escapes or
+/// removes those, without changing the meaning of the result.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_has_the_same_lines_for_every_client() {
     let asks = r#"data: {"jsonrpc":"2.0","id":7,"method":"sampling/createMessage"}"#;
     let gate = Gate::start().await;
     for end in ['\u{b}', '\u{c}', '\u{1c}', '\u{85}', '\u{2028}', '\u{2029}'] {
         let last = FINAL.replace("[]", &format!(r#"[{{"type":"text","text":"a{end}b"}}]"#));
-        // A control character may stand in a comment, but in no JSON.
+        // A control character is allowed in an SSE comment, but not in JSON.
         let last = if end.is_ascii() {
             FINAL.to_owned()
         } else {
@@ -437,7 +438,7 @@ async fn an_event_has_the_same_lines_for_every_client() {
     gate.stop().await;
 }
 
-/// The real server's stream, through the gate, in both eras.
+/// The sample server's stream, through the gateway, with a legacy and a modern client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_real_servers_stream_passes_with_its_progress() {
     let gate = Gate::start().await;
@@ -462,7 +463,7 @@ async fn a_real_servers_stream_passes_with_its_progress() {
     gate.stop().await;
 }
 
-/// A result that asks the client for something (modern) is a server's request like any other.
+/// A modern result that asks the client for input is treated like any other server request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_result_that_asks_for_what_the_policy_does_not_allow_is_withheld() {
     let gate = Gate::start().await;

@@ -1,5 +1,5 @@
-//! Tasks of which a server tells by itself: such news are the answer to a question that the client
-//! need not ask, and pass as that answer would.
+//! Task notifications from a server. Each is evaluated and recorded like the response to a
+//! `tasks/get` for that task.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,8 @@ use crate::client::{Ask, META, Response};
 use crate::gate::{ALLOW, Gate};
 use crate::upstream::{Act, Fake, Heard, events, json as answer};
 
-/// Calls make a task of the tool's name; who listens, and who calls `news`, is told of all tasks.
+/// A server on which each call creates a task with the tool's name. Listeners, and callers of
+/// `news`, get notifications about all tasks.
 async fn server() -> Fake {
     let asks = json!({ "a": { "method": "elicitation/create", "params": {} } });
     let error = json!({ "code": -32042, "data": { "elicitations": [] } });
@@ -71,7 +72,7 @@ async fn a_task_that_a_server_tells_of_passes_as_the_answer_to_a_question_for_it
             "{}",
             refused.text()
         );
-        // The second is a stream that tells of tasks though nobody asked for any.
+        // The second stream carries task notifications that the client did not ask for.
         for told in [
             listen(&gate, &mine, &["done", "asks", "failed"]).await,
             gate.ask(&Ask::call(&mine, "news", "{}")).await,
@@ -88,7 +89,7 @@ async fn a_task_that_a_server_tells_of_passes_as_the_answer_to_a_question_for_it
             .filter(|intent| intent["method"] == "tasks/get");
         let of_mine = asked.filter(|intent| intent["grant"] == mine.token.id_text());
         assert_eq!(of_mine.count(), 2 * passes.len(), "{policy}");
-        // Nobody else hears of them, though the server tells everybody.
+        // Another grant gets none of them, although the server sends them to all clients.
         let told = gate.ask(&Ask::call(&theirs, "news", "{}")).await.text();
         assert!(!told.contains("taskId"), "{told}");
     }

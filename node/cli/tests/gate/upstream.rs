@@ -1,6 +1,6 @@
-//! Servers that misbehave, byte by byte, where the built-in sample server cannot: it is a correct
-//! server, so it never closes half way, never garbles a reply and never asks the client anything.
-//! Only the far side of the gate is played here; the gate is the real one.
+//! Mock servers that misbehave at the byte level. The built-in sample server is correct: it never
+//! closes halfway, garbles a response or sends the client a request. Only the server is mocked
+//! here; the gateway is real.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,13 +17,13 @@ use tokio_util::task::TaskTracker;
 pub(crate) enum Act {
     /// Closes the connection.
     Close,
-    /// Sends what the test feeds it; closes when the test drops its end.
+    /// Sends what the test feeds it, and closes when the test drops the sender.
     Fed(mpsc::Receiver<Vec<u8>>),
-    /// Never answers; waits until the gate hangs up.
+    /// Never responds, and waits until the gateway disconnects.
     Mute,
-    /// Answers and keeps the connection.
+    /// Responds and keeps the connection open.
     Say(Vec<u8>),
-    /// Answers, perhaps not whole, and closes.
+    /// Responds, possibly incompletely, and closes.
     SayAndClose(Vec<u8>),
 }
 
@@ -32,14 +32,12 @@ pub(crate) enum Act {
 pub(crate) struct Heard {
     /// Request line and headers.
     pub(crate) head: String,
-    /// Body.
     pub(crate) body: String,
 }
 
-/// A server that misbehaves. It ends when it is dropped.
+/// A scripted server. It stops when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Fake {
-    /// Where it listens.
     pub(crate) address: SocketAddr,
     shared: Arc<Shared>,
     stop: CancellationToken,
@@ -65,7 +63,7 @@ impl Heard {
 }
 
 impl Fake {
-    /// Begins to serve by `script`.
+    /// Starts a server that handles each request with `script`.
     pub(crate) async fn start(script: impl Fn(&Heard) -> Act + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -93,13 +91,13 @@ impl Fake {
         }
     }
 
-    /// A server that answers each request with the same bytes.
+    /// A server that responds to each request with the same bytes.
     pub(crate) async fn saying(answer: impl Into<Vec<u8>>) -> Self {
         let answer = answer.into();
         Self::start(move |_heard| Act::Say(answer.clone())).await
     }
 
-    /// A server that answers its first request with what the test feeds it, and every other one
+    /// A server that responds to its first request with what the test feeds it, and to all others
     /// with 202.
     pub(crate) async fn fed() -> (Self, mpsc::Sender<Vec<u8>>) {
         let (feed, fed) = mpsc::channel(16);
@@ -112,7 +110,7 @@ impl Fake {
         (Self::start(script).await, feed)
     }
 
-    /// What it has heard.
+    /// The requests that the server has received.
     pub(crate) fn heard(&self) -> Vec<Heard> {
         self.shared
             .heard
@@ -121,12 +119,12 @@ impl Fake {
             .clone()
     }
 
-    /// How many connections the gate has made.
+    /// The number of connections that the gateway has opened.
     pub(crate) fn connections(&self) -> u64 {
         self.shared.connections.load(Ordering::SeqCst)
     }
 
-    /// How often the gate closed a connection on which an answer was due.
+    /// How often the gateway closed a connection while a response was pending.
     pub(crate) fn hung_up(&self) -> u64 {
         self.shared.hung_up.load(Ordering::SeqCst)
     }
@@ -138,7 +136,7 @@ impl Drop for Fake {
     }
 }
 
-/// A whole JSON reply.
+/// A complete HTTP response with a JSON body.
 pub(crate) fn json(body: &str) -> Vec<u8> {
     let length = body.len();
     format!(
@@ -148,7 +146,7 @@ pub(crate) fn json(body: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// The head of a stream of events.
+/// The headers of an SSE response.
 pub(crate) fn stream_head() -> Vec<u8> {
     b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"
         .to_vec()

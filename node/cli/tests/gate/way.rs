@@ -1,11 +1,11 @@
-//! Bad input, row by row (`tests/way/rows.jsonl`), and calls that pass, so that the rows' own
-//! frame is known to be good. The first letter of a row's name says what it tries: P parser and
-//! framing, H header against body, S policy, Q quota, A sessions and authentication; U is for
-//! what is unknown or unreadable otherwise.
+//! Table-driven tests of bad input (`tests/way/rows.jsonl`). Some rows are valid calls, which show
+//! that the harness itself works. An attack row's name starts with its ID in
+//! `docs/internals/attacks.md`, whose letter is the category: P parser and framing, H header
+//! against body, S policy, Q quota, A sessions and authentication, U otherwise unknown or
+//! unreadable input.
 //!
-//! In a row `<<…>>` stands for what a text file cannot hold: `<<x*3>>` is `xxx`, `<<hex:ff>>` a
-//! byte, `<<at>>` nothing but the place that the answer must name, and a word one of the values of
-//! [`Place::values`].
+//! In a row, `<<…>>` is a placeholder: `<<x*3>>` is `xxx`, `<<hex:ff>>` is a byte, `<<at>>` marks
+//! the offset that the error must name, and a word is one of the values of [`Place::values`].
 
 use std::collections::BTreeMap;
 
@@ -24,8 +24,7 @@ use crate::upstream::{Fake, json as json_reply};
 const ROWS: &str = include_str!("../way/rows.jsonl");
 const POLICY: &str = include_str!("../way/policy.json");
 
-/// What is in the one sentence that stands in the place of a message, where a request was refused
-/// before it was read.
+/// For requests that are rejected before parsing: the refusal, and part of its plain-text response.
 const SAID: [(&str, &str); 7] = [
     ("HostUnknown", "`http.allowed_hosts`"),
     ("MethodNotAllowed", "with POST"),
@@ -36,11 +35,11 @@ const SAID: [(&str, &str); 7] = [
     ("the HTTP library", "request"),
 ];
 
-/// The beginnings of the cases that the endpoints for all servers answer differently.
+/// Name prefixes of the cases for which the endpoints for all servers respond differently.
 const ONLY_AT_OWN_ENDPOINT: [&str; 7] = [
-    // They have a stream of their own.
+    // Those endpoints have their own GET stream.
     "P18 GET",
-    // `tools_call` takes one level.
+    // `tools_call` adds one level of nesting.
     "passes: 64 levels",
     // These have a fixed path, name or length.
     "passes: a server by name",
@@ -50,33 +49,33 @@ const ONLY_AT_OWN_ENDPOINT: [&str; 7] = [
     "passes: P18 a body in two chunks",
 ];
 
-/// One request and its exact answer.
+/// One request and its exact response.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Row {
     /// The attack's name, and what this row does.
     case: String,
-    /// Variant of `Refusal`; `-`: this call passes.
+    /// A variant of `Refusal`, or `-` if the call passes.
     refusal: String,
-    /// `legacy` or `modern`: which headers the request begins with.
+    /// `legacy` or `modern`, which selects the default headers.
     #[serde(default)]
     era: String,
-    /// Instead of POST to the grant's endpoint.
+    /// The request line, if it is not a POST to the grant's endpoint.
     #[serde(default)]
     line: Option<String>,
     /// Headers that differ: a value, several values, or null for none.
     #[serde(default)]
     head: BTreeMap<String, Value>,
-    /// The tool that is called, where the body is a call's.
+    /// The tool to call.
     #[serde(default)]
     tool: Option<String>,
     /// The call's arguments as JSON text.
     #[serde(default)]
     args: Option<String>,
-    /// The whole body instead.
+    /// Replaces the whole body.
     #[serde(default)]
     body: Option<String>,
-    /// All bytes instead.
+    /// Replaces the whole request.
     #[serde(default)]
     raw: Option<String>,
     status: u16,
@@ -86,19 +85,19 @@ struct Row {
     /// The error's data.
     #[serde(default)]
     data: Option<Value>,
-    /// The answer's id: 1 where nothing else is said.
+    /// The response's ID. Defaults to 1.
     #[serde(default = "one")]
     id: Value,
-    /// What a denied call's result says.
+    /// The text of a denied call's result.
     #[serde(default)]
     denied: Option<String>,
-    /// The rule in the book, where the call was judged and denied.
+    /// The rule in the audit log, if the call was evaluated and denied.
     #[serde(default)]
     rule: Option<String>,
-    /// What a passing call's result says.
+    /// The text of an allowed call's result.
     #[serde(default)]
     text: Option<String>,
-    /// Headers that the answer must have.
+    /// Headers that the response must have.
     #[serde(default)]
     answer: BTreeMap<String, String>,
 }
@@ -107,7 +106,7 @@ fn one() -> Value {
     json!(1)
 }
 
-/// A gate with all that rows name.
+/// A gateway with the grants, sessions and tokens that the rows refer to.
 struct Place {
     gate: Gate,
     way: Way,
@@ -117,7 +116,7 @@ struct Place {
 }
 
 impl Place {
-    /// Rows' calls go to `server`; none: to the sample server.
+    /// The rows' calls go to `server`, or to the sample server if it is `None`.
     async fn new(gate: Gate, server: Option<ServerId>, way: Way) -> Self {
         let server = server.unwrap_or(gate.trial.server);
         let mut grant = gate.grant_for(server, POLICY).await;
@@ -139,7 +138,7 @@ impl Place {
         }
     }
 
-    /// The words that rows may use.
+    /// The values of the placeholders that rows may use.
     fn values(
         gate: &Gate,
         grant: &Granted,
@@ -161,7 +160,7 @@ impl Place {
         let mut forged = session.to_owned();
         let last = if forged.pop() == Some('A') { 'B' } else { 'A' };
         forged.push(last);
-        // One letter of the secret changed, which its check letters tell.
+        // Change one character of the secret, which the token's checksum detects.
         let damaged = |(at, letter)| match (at, letter) {
             (20, 'a') => 'b',
             (20, _) => 'a',
@@ -192,7 +191,7 @@ impl Place {
         ])
     }
 
-    /// A row's text as bytes, and the place that it marks.
+    /// Expands a row's placeholders. Returns the bytes and the offset of `<<at>>`.
     fn expand(&self, text: &str) -> (Vec<u8>, Option<usize>) {
         let (mut bytes, mut place) = (Vec::new(), None);
         let mut parts = text.split("<<");
@@ -225,13 +224,13 @@ impl Place {
         String::from_utf8(self.expand(text).0).expect("text")
     }
 
-    /// A request's text with the tool's name as this endpoint has it.
+    /// Adds the server's prefix to the tool name in a request, if this endpoint needs it.
     fn renamed(&self, text: &str) -> String {
         let prefix = if self.way == Way::Own { "" } else { "sample_" };
         text.replacen(r#""name":""#, &format!(r#""name":"{prefix}"#), 1)
     }
 
-    /// The row's request, and the place in its body that the answer must name.
+    /// The row's request, and the offset in its body that the error must name.
     fn request(&self, row: &Row) -> (Vec<u8>, Option<usize>) {
         if let Some(raw) = &row.raw {
             return self.expand(&self.renamed(raw));
@@ -243,7 +242,7 @@ impl Place {
         };
         let tool = self.text(row.tool.as_deref().unwrap_or("echo"));
         let arguments = self.text(row.args.as_deref().unwrap_or(r#"{"text":"hi"}"#));
-        // A body of the row's own is not wrapped.
+        // A row's own body is not wrapped in `tools_call`.
         let way = if row.body.is_some() && self.way == Way::Search {
             Way::All
         } else {
@@ -275,7 +274,7 @@ impl Place {
         (ask.bytes(), place)
     }
 
-    /// The whole body of the row's answer. None: an empty one.
+    /// The expected JSON body of the response, or `None` if the row specifies none.
     fn answer(&self, row: &Row, place: Option<usize>) -> Option<Value> {
         if let Some((code, message)) = &row.error {
             let mut message = self.text(message);
@@ -360,7 +359,7 @@ impl Place {
     }
 }
 
-/// Takes out what each denial must have: advice that ends with the id of its call.
+/// Asserts that a denial has advice with its call ID, and removes the advice.
 fn without_advice(row: &Row, mut answer: Value) -> Value {
     let advice = match row.refusal.as_str() {
         "Denied" if answer["result"].is_object() => answer["result"]["content"]
@@ -380,13 +379,13 @@ fn without_advice(row: &Row, mut answer: Value) -> Value {
     answer
 }
 
-/// Words of the row's answer, where that is a sentence.
+/// The expected text of the response, if it is plain text.
 fn said(row: &Row) -> Option<&'static str> {
     let (_, said) = SAID.iter().find(|(refusal, _)| *refusal == row.refusal)?;
     (!is_head(row)).then_some(*said)
 }
 
-/// An answer to HEAD names the length of a body that does not come.
+/// A response to HEAD has a `Content-Length` but no body.
 fn is_head(row: &Row) -> bool {
     let line = row.line.as_deref().unwrap_or_default();
     line.starts_with("HEAD ")
@@ -410,7 +409,7 @@ fn wrong_headers(row: &Row, response: &Response) -> Vec<String> {
             ));
         }
     }
-    // Whatever is refused, nothing of it may be kept or guessed at by a browser.
+    // A page of another origin must not be able to read a rejection.
     if row.refusal != "-" && response.header("access-control-allow-origin").is_some() {
         wrong.push("an answer that other origins may read".to_owned());
     }
@@ -460,7 +459,7 @@ async fn play_rows(way: Way, rows: Vec<Row>) {
     );
     let refused = rows.iter().filter(|row| row.refusal != "-").count();
     assert!(refused >= 90, "{refused} rows are refused");
-    // After all of it the gate serves as before.
+    // The gateway still works after all rows.
     let (tool, arguments) = way.call("sample", "echo", r#"{"text":"on"}"#);
     let response = place
         .gate
@@ -470,7 +469,7 @@ async fn play_rows(way: Way, rows: Vec<Row>) {
     place.gate.stop().await;
 }
 
-/// The sample server counts calls; this one hears everything.
+/// The sample server only counts calls. This server records every request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_at_all_of_a_refused_request_reaches_the_server() {
     let init = r#"{"jsonrpc":"2.0","id":0,"result":{"protocolVersion":"2025-11-25"}}"#;
@@ -481,7 +480,7 @@ async fn nothing_at_all_of_a_refused_request_reaches_the_server() {
     let place = Place::new(gate, Some(id), Way::Own).await;
     let initialized = server.heard().len();
     assert_eq!(initialized, 2);
-    // Nothing passes here, so no quota is spent by then.
+    // Skip rows that need used quota, since no call passes here.
     let spent = |row: &&Row| row.case.starts_with("Q4") || row.case == "Q1 one more than there is";
     let rows = rows();
     let refused = rows.iter().filter(|row| row.refusal != "-" && !spent(row));
@@ -494,7 +493,7 @@ async fn nothing_at_all_of_a_refused_request_reaches_the_server() {
         let heard = server.heard().split_off(initialized);
         assert!(heard.is_empty(), "{}: {heard:?}", row.case);
     }
-    // This one does.
+    // As a control, a valid call does reach the server.
     let passes = rows
         .iter()
         .find(|row| row.refusal == "-")

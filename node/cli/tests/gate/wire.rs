@@ -1,4 +1,4 @@
-//! The connection itself: what clients may do with it, and what never appears where it should not.
+//! Connection-level behaviour, and checks that secrets are never stored.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use crate::client::{Ask, Client, PATIENCE};
 use crate::gate::{ALLOW, Gate, until};
 use crate::upstream::{Fake, chunk, stream_head};
 
-/// P18: what follows a refused body on the same connection is the next request, or the connection
-/// ends; never is it part of another's.
+/// P18 in `attacks.md`: pipelined requests are kept apart: the bytes after a rejected body are the
+/// next request, and a body is never parsed as a request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_in_one_go_are_answered_in_order_and_each_by_itself() {
     let gate = Gate::start().await;
@@ -34,8 +34,8 @@ async fn requests_in_one_go_are_answered_in_order_and_each_by_itself() {
     gate.stop().await;
 }
 
-/// P18: a request that is refused before its body was read leaves that body behind. It must not be
-/// taken for the next request, whatever is in it.
+/// P18 in `attacks.md`: a request that is rejected before its body was read leaves that body on the
+/// connection. It must not be parsed as the next request, whatever it contains.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_body_of_a_refused_request_is_never_a_request() {
     let gate = Gate::start().await;
@@ -87,7 +87,7 @@ async fn the_body_of_a_refused_request_is_never_a_request() {
     gate.stop().await;
 }
 
-/// Common clients ask before they send a large body.
+/// Common clients send `Expect: 100-continue` before a large body.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_asks_before_its_body_is_told_to_go_on() {
     let gate = Gate::start().await;
@@ -100,7 +100,7 @@ async fn a_client_that_asks_before_its_body_is_told_to_go_on() {
     assert_eq!(client.head().await.expect("an interim answer").status, 100);
     client.send(body).await;
     assert_eq!(client.response().await.expect("an answer").seen(), "hi");
-    // One who may not come in is told so before the body.
+    // An unauthenticated client is rejected before it sends the body.
     let stranger = ask.without("Authorization");
     let mut client = Client::connect(gate.address()).await;
     client
@@ -110,7 +110,7 @@ async fn a_client_that_asks_before_its_body_is_told_to_go_on() {
     gate.stop().await;
 }
 
-/// A2: clients choose their ids, and many begin with 1.
+/// A2 in `attacks.md`: clients choose their own request IDs, and many start at 1.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_with_the_same_id_get_each_its_own_answer() {
     let gate = Gate::start().await;
@@ -118,7 +118,7 @@ async fn calls_with_the_same_id_get_each_its_own_answer() {
     for at in 0..12 {
         let grant = gate.grant(ALLOW).await;
         let mut client = Client::connect(gate.address()).await;
-        // The first wait longest, so that answers come in another order.
+        // Earlier calls take longer, so the responses arrive in reverse order.
         let ms = 120 - at * 10;
         let arguments = json!({ "ms": ms }).to_string();
         client
@@ -160,7 +160,7 @@ async fn a_stream_without_an_end_is_ended_at_the_call_deadline() {
     gate.stop().await;
 }
 
-/// A client that takes nothing of its stream must not keep its call, and its place, for ever.
+/// A client that does not read its stream must not hold a call slot forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_does_not_read_ends_at_the_deadline_and_frees_its_place() {
     for modern in [false, true] {
@@ -183,7 +183,7 @@ async fn a_client_that_does_not_read_ends_at_the_deadline_and_frees_its_place() 
         let mut client = Client::connect(gate.address()).await;
         client.send(&ask.bytes()).await;
         feed.send(stream_head()).await.unwrap();
-        // More than the sockets between them hold; the server ends when the gate hangs up.
+        // Send more than the socket buffers hold. The loop ends when the gateway disconnects.
         let flood = tokio::time::timeout(PATIENCE, async {
             let event = chunk(&format!(
                 "data: {}\n\n",
@@ -223,7 +223,7 @@ async fn connections_over_their_limit_are_closed_and_the_others_served() {
     Client::connect(gate.address()).await.closed().await;
     assert_eq!(first.ask(&echo).await.seen(), "hi");
     drop(second);
-    // The place is free as soon as the gate has seen that one close.
+    // The slot is free as soon as the gateway has noticed the close.
     let mut served = false;
     for _ in 0..100 {
         let mut third = Client::connect(gate.address()).await;
@@ -240,7 +240,7 @@ async fn connections_over_their_limit_are_closed_and_the_others_served() {
     gate.stop().await;
 }
 
-/// The first connections share one thread; the others are served by the rest of the machine.
+/// The first connections share one thread, and further ones go to the other cores.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_connections_than_one_thread_takes_are_served() {
     let gate = Gate::start().await;
@@ -255,8 +255,8 @@ async fn more_connections_than_one_thread_takes_are_served() {
     gate.stop().await;
 }
 
-/// Refusals are counted by reason, and no metric and no file of the node ever holds a token, an
-/// argument or a session id.
+/// Rejections are counted by reason. No metric or file of the node contains a token, an argument or
+/// a session ID.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_are_counted_and_nothing_secret_is_kept() {
     let gate = Gate::start().await;

@@ -55,7 +55,7 @@ fn of_fifty_servers_ten_broken_ones_neither_delay_nor_remove_the_others() {
     let agent = office
         .granted(&format!("ann --policy open {flags}"))
         .to(ALL);
-    // A request to a silent server ends only after 30 seconds, and a wait for it after 10.
+    // A request to a silent server times out after 30 seconds, and a list waits at most 10 for it.
     for within in [20, 8, 8] {
         let began = Instant::now();
         assert_eq!(listed(&agent).len(), 40);

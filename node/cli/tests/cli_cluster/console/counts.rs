@@ -1,4 +1,4 @@
-//! Counts, pages and files of the book.
+//! The audit log API: counts, pagination and file downloads.
 
 use std::fs;
 

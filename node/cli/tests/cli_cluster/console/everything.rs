@@ -12,7 +12,7 @@ use super::openapi::operations;
 use crate::tools::office::{Office, assert_has, tool};
 use crate::web;
 
-/// Each of these waits for a second person.
+/// These requests need two-person approval.
 const WAIT: &str = r#"POST servers {"name":"t","url":"URL"}
 PUT servers/s {"name":"s","url":"URL/2"}
 POST servers/s/accept {"hash":"HASH"}; PUT policies/s {"version":"1","default":"allow"}
@@ -31,14 +31,14 @@ PUT audit/retention {"retention":"1d"}; POST audit/holds {"name":"n","reason":"r
 DELETE audit/holds/h; POST grants/s/servers {"server":"other"}
 PUT policies/s/shadow {"version":"1"}; DELETE policies/s/shadow
 PUT grants/s/binding {"networks":["127.0.0.1"]}; POST signing-keys/rotate {}"#;
-/// These wait too, but need an identity provider, an old audit log or a changed tool. Their
-/// commands are covered by the state machine's test of every command.
+/// These need approval too, but also an identity provider, an old audit log or a changed tool.
+/// Their commands are covered by the state machine's test of every command.
 const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in
 POST audit/prunings; POST servers/s/reject";
 const TAKE_ACCESS_AWAY: &str = "DELETE servers/s; DELETE servers/s/oauth; DELETE policies/s
 DELETE grants/s; DELETE credentials/c; DELETE owners/ann; DELETE admins/cat; DELETE sign-ins/x
 DELETE session; DELETE login; DELETE grants/s/servers/s";
-/// They only read, decide another person's request, or concern the caller's session or one node.
+/// These only read, decide another user's request, or concern the caller's session or one node.
 const CHANGE_NO_ACCESS: &str = "POST policies/s/check; POST policies/s/rehearsal; POST audit/calls
 POST configuration/plan; POST audit/payloads; POST audit/openings; POST audit/census
 POST backup/completed; POST approvals/x/give; POST approvals/x/refuse; POST session; POST login
@@ -83,7 +83,7 @@ fn make_strict(office: &Office) -> ([String; 3], String) {
     ([root, bob, cat], token)
 }
 
-/// Runs a command that must wait. Returns its output and the request's ID.
+/// Runs a command that must require approval. Returns its output and the request's ID.
 fn submit(office: &Office, line: &str) -> (String, String) {
     let said = office.run(line, 75);
     let id = Regex::new(r"approval approve (\w+)")

@@ -1,4 +1,4 @@
-//! `openapi.json`, held against real answers and against `docs/reference/api.md`.
+//! Checks `openapi.json` against real responses and against `docs/reference/api.md`.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ DELETE grants/h/servers/s; POST grants/h/servers {"server":"s","prefix":"other"}
 POST cluster/nodes/n1/promote; POST cluster/authority; DELETE cluster/nodes/n2
 POST cluster/transfer {}; POST cluster/drain; POST me/token"#;
 
-/// Method, path and description of each.
+/// The method, path and description of each operation.
 pub(crate) fn operations() -> Vec<(String, String, Value)> {
     let all: Value = serde_json::from_str(DESCRIPTION).unwrap();
     all["paths"]
@@ -70,7 +70,7 @@ pub(crate) fn operations() -> Vec<(String, String, Value)> {
         .collect()
 }
 
-/// A member that the description does not name counts as a fault here.
+/// Validates `text` against `schema`. Undocumented fields count as errors.
 #[track_caller]
 pub(crate) fn assert_fits(schema: &Value, text: &str) {
     let mut all: Value = serde_json::from_str(DESCRIPTION).unwrap();
@@ -88,7 +88,8 @@ pub(crate) fn assert_fits(schema: &Value, text: &str) {
     assert_eq!(compiled.validate(value.root()), Ok(()), "{schema}: {text}");
 }
 
-/// An administrator's token, and the requests with what they are about.
+/// Creates the objects that `REQUESTS` needs. Returns an administrator's token and the requests
+/// with their placeholders filled in.
 fn prepare(office: &Office) -> (String, String) {
     office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
     let limit = json!({"counter": "c", "scope": "grant", "window": "day", "max": 9});
@@ -166,7 +167,7 @@ fn real_answers_are_as_described() {
         }
         tried.insert(at);
     }
-    // These need an issuer, an auditor or a changed tool, or answer with no text.
+    // These need an issuer, an auditor or a changed tool, or their response is not text.
     let untried = Regex::new("/oauth$|/sign-in|/login$|/state$|/payloads|/reject$").unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
         assert!(

@@ -1,4 +1,4 @@
-//! Recorded calls, judged again by a draft.
+//! Replaying recorded calls against a draft policy.
 
 use std::fs;
 
@@ -20,7 +20,7 @@ fn draft(office: &Office, rules: &Value) -> String {
     )
 }
 
-/// How many would be denied, would pass, and cannot be said.
+/// Counts the calls that would now be denied, would now be allowed, or are inconclusive.
 fn rehearse(office: &Office, rules: &Value) -> [u64; 3] {
     let found = office.json(&format!("policy rehearse s {}", draft(office, rules)));
     ["denied", "passed", "unknown"].map(|result| found[result]["count"].as_u64().unwrap())

@@ -1,4 +1,4 @@
-//! Changes of policies that wait for somebody else.
+//! Policy changes that need two-person approval.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ fn up_to(most: u32) -> Value {
     json!({"version": "1", "tools": {"a": {"require": [rule]}}})
 }
 
-/// Runs `policy WORDS FILE`; the first line that it prints.
+/// Runs `policy WORDS FILE` and returns the first line of output.
 #[track_caller]
 fn change(office: &Office, words: &str, policy: &Value, code: i32) -> String {
     let said = office.run(

@@ -1,4 +1,4 @@
-//! Links and cookies, of the console and of "My access".
+//! Sign-in links and session cookies of the console and of "My access".
 
 use serde_json::{Value, json};
 
@@ -37,7 +37,7 @@ impl Tab {
         self.ask_from(&format!("Origin: {}\r\n", self.origin), route, body)
     }
 
-    /// The code works once, and the cookie from the page's own origin alone.
+    /// Signs in. Checks that the code works only once, and the cookie only from the page's origin.
     fn sign_in(&mut self) {
         let body = json!({"code": self.code}).to_string();
         assert_has(

@@ -1,4 +1,4 @@
-//! Configuration files with mistakes, and as other systems save them.
+//! Configuration files with mistakes, or with other systems' encodings and line endings.
 
 use std::fmt::Write as _;
 use std::fs;

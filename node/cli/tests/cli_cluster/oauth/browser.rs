@@ -1,4 +1,4 @@
-//! As much of a browser as signing in needs: cookies, redirects, and the consent form.
+//! A minimal browser for signing in: cookies, redirects and the consent form.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ pub(super) fn encoded(object: &Value) -> String {
 #[derive(Clone)]
 pub(super) struct Browser {
     person: String,
-    /// The people's listeners, which it takes in turns in place of the first one.
+    /// The nodes' SSO listeners. Requests to the first are spread over all of them, round-robin.
     nodes: Vec<String>,
     requests: usize,
     pub(super) cookies: BTreeMap<String, String>,
@@ -88,7 +88,8 @@ impl Browser {
         )
     }
 
-    /// Consents and follows redirects, up to a page or to a redirect to an address with `end`.
+    /// Consents and follows redirects, until it gets a page or a redirect to a URL containing
+    /// `end`.
     pub(super) fn go(&mut self, url: &str, end: &str) -> Message {
         let mut response = self.send("GET", url, "");
         loop {

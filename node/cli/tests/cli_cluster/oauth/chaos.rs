@@ -23,7 +23,7 @@ fn sized<T>(short: T, full: T) -> T {
 
 #[test]
 fn a_closed_account_is_out_after_one_access_token_and_one_check_and_nobody_else_is() {
-    // In place of 1 h and 5 min.
+    // The defaults are 1 h and 5 min.
     let company = Company::start(3, "access_max = \"3s\"\naccount_check = \"250ms\"");
     let all: Vec<_> = (0..30)
         .map(|number| company.sign_in(&format!("p{number}"), "shop"))
@@ -110,12 +110,12 @@ fn under_load_a_token_is_renewed_once_in_its_life_and_no_call_fails() {
     }
 }
 
-/// How far a renewal has come when its node dies.
+/// How far a token refresh has progressed when its node dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Death {
-    /// It has the lease, and its request is lost before the issuer.
+    /// The node holds the lease, and its request is lost before it reaches the issuer.
     Unsent,
-    /// The issuer has spent the refresh token, and its answer is lost.
+    /// The issuer has consumed the refresh token, and its response is lost.
     Unanswered,
     Committed,
 }
@@ -135,7 +135,7 @@ fn a_node_that_dies_while_it_renews_loses_only_an_answer_that_it_had_not_committ
     }
 }
 
-/// Kills the third node, and leaves it to a thread to see how the first one goes on.
+/// Kills the third node during a refresh. Returns a thread that checks how the first continues.
 fn kill(company: &mut Company, name: &str, death: Death) -> JoinHandle<()> {
     let (issuer, grant) = connected(company, name, json!({ "life": 1 }));
     let ((arrive, arrived), times) = (sync_channel(1), Arc::new(Mutex::new(Vec::new())));
@@ -170,7 +170,7 @@ fn kill(company: &mut Company, name: &str, death: Death) -> JoinHandle<()> {
         assert!(answer.body.contains(wanted), "{death:?}: {answer:?}");
         match (death, times.lock().as_slice()) {
             (Death::Committed, [_]) => {}
-            // No node waits longer than 7 s for its answer.
+            // A node waits at most 7 s for the issuer's response, so a retry must come later.
             (Death::Unanswered | Death::Unsent, [first, second]) => {
                 assert!(*second - *first > Duration::from_secs(7));
             }

@@ -8,7 +8,7 @@ use super::company::{CALLBACK, Company, VERIFIER};
 use super::issuer::word;
 use crate::web::{self, RESULT};
 
-/// What the browser brings back from this address.
+/// Opens `address` in a browser and returns the query of the final redirect.
 fn back_from(company: &Company, address: &str) -> Value {
     query(
         company
@@ -164,7 +164,7 @@ fn a_prefix_allows_paths_below_it_on_its_host_and_a_refused_address_is_named() {
         let answer = company.register("Agent", &[refused]);
         assert_eq!(answer["error"], "invalid_redirect_uri", "{refused}");
     }
-    // It is also named where another address lets the registration pass.
+    // A rejected address is logged even if another address lets the registration succeed.
     company.register("Agent", &[CALLBACK, "https://hosted.example/back"]);
     assert!(
         company.nodes[0]

@@ -1,4 +1,5 @@
-//! Nodes at which people sign in, their provider, and what clients and administrators do there.
+//! An SSO fixture: nodes, their identity provider, and helpers for client and administrator
+//! actions.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -21,16 +22,16 @@ pub(super) const LOOPBACK: &str = "--auth-network=127.0.0.0/8";
 
 pub(super) struct Company {
     pub(super) nodes: Vec<Watched>,
-    /// Their listeners for people. The first one is the public address.
+    /// The nodes' SSO listeners. The first one is the public address.
     pub(super) people: Vec<String>,
     pub(super) provider: Issuer,
-    /// The id of a client that has registered.
+    /// The ID of a registered client.
     pub(super) client: String,
     requests: AtomicUsize,
     pub(super) home: TempDir,
 }
 
-/// Where the newest start of a node serves people.
+/// The URL of the node's SSO listener, from its latest start.
 pub(super) fn listener(node: &Watched) -> String {
     let log = node.log();
     let (_, rest) = log.rsplit_once("which this node serves on ").unwrap();
@@ -38,8 +39,8 @@ pub(super) fn listener(node: &Watched) -> String {
 }
 
 impl Company {
-    /// With the server `shop`, at which the group `staff` has the policy `all`. `more`: keys of
-    /// `[people]`.
+    /// Starts `count` nodes with the server `shop`, where the group `staff` has the policy `all`.
+    /// `more` is appended to the SSO settings.
     pub(super) fn start(count: usize, more: &str) -> Self {
         let home = TempDir::new().unwrap();
         let settings = format!("\n[people]\nlisten = \"127.0.0.1:0\"\n{more}\n");
@@ -92,7 +93,7 @@ impl Company {
         file.to_str().unwrap().to_owned()
     }
 
-    /// The usual rules with these changes; those under `provider` are made within it.
+    /// The default SSO rules with `changes` applied. Changes under `provider` are merged into it.
     pub(super) fn rules(&self, changes: &Value) -> Value {
         let provider = json!({
             "issuer": self.provider.url, "client_id": "gate", "client_secret": "stored:sign-in",
@@ -108,7 +109,7 @@ impl Company {
         self.admin(&["sign-in", "apply", &self.file(&self.rules(changes))]);
     }
 
-    /// An address at the next node.
+    /// The URL of `path` at the next node, round-robin.
     pub(super) fn at(&self, path: &str) -> String {
         self.people[self.requests.fetch_add(1, Ordering::Relaxed) % self.people.len()].clone()
             + path
@@ -126,7 +127,7 @@ impl Company {
             .unwrap()
     }
 
-    /// Where a client sends the browser, with these changes.
+    /// The authorization URL that a client would open, with `changes` applied to its query.
     pub(super) fn address(&self, server: &str, changes: &Value) -> String {
         let asked = json!({
             "response_type": "code", "client_id": self.client, "redirect_uri": CALLBACK,
@@ -140,7 +141,7 @@ impl Company {
         )
     }
 
-    /// What the browser brings back to the client.
+    /// Authorizes in a browser, and returns the query of the redirect back to the client.
     pub(super) fn authorize(&self, person: &str, server: &str) -> Value {
         let back = self
             .browser(person)
@@ -201,7 +202,7 @@ impl Company {
         web::call(&self.at(&format!("/mcp/{server}")), token)
     }
 
-    /// Adds a server, and gives a grant with a static token for it.
+    /// Adds a server and returns a grant for it with a static token.
     pub(super) fn add(&self, name: &str, url: &str, more: &[&str]) -> Value {
         self.admin(&[&["server", "add", name, "--url", url], more].concat());
         self.admin(&[
@@ -215,7 +216,7 @@ impl Company {
         ])
     }
 
-    /// Where a node serves such a grant.
+    /// The grant's endpoint at the given node.
     pub(super) fn endpoint(&self, node: usize, grant: &Value) -> String {
         format!(
             "{}/mcp/{}",
@@ -230,7 +231,7 @@ impl Company {
         answer
     }
 
-    /// Runs `server connect-oauth`, and is the administrator at the browser.
+    /// Runs `server connect-oauth` and plays the administrator's part in the browser.
     pub(super) fn connect(&self, name: &str, flags: &[&str]) -> Output {
         let mut command = tollbook();
         command
@@ -279,7 +280,8 @@ impl Company {
             .collect()
     }
 
-    /// The book is valid, and no token, code, verifier or secret stands in any written byte.
+    /// Checks that the audit log is valid, and that no file contains a token, code, verifier or
+    /// secret.
     pub(super) fn finish(mut self, issuers: &[Issuer]) {
         self.nodes[0].write_all();
         self.admin(&[

@@ -15,7 +15,7 @@ use super::issuer::{with, word};
 use crate::tools::office::assert_has;
 use crate::web;
 
-/// Makes the company's client one whose document has these headers, and these changeable fields.
+/// Serves a metadata document with `headers` as the fixture's client. Returns its mutable fields.
 fn publish(company: &mut Company, headers: &'static str, fields: Value) -> Arc<Mutex<Value>> {
     let fields = Arc::new(Mutex::new(fields));
     let served = Arc::clone(&fields);

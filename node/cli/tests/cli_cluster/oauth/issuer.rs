@@ -1,5 +1,5 @@
-//! An issuer and an MCP server that takes its tokens. Both are strict, and can be given the habits
-//! of real ones.
+//! A mock OAuth issuer and an MCP server that accepts its tokens. Both are strict by default, and
+//! can imitate the quirks of real ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::web::{self, Message, response};
 
 pub(super) const SECRET: &str = "cl1ent/S3cret+of&the=gate";
 
-/// Stands before the issuer: is given each request, and the way to the issuer's own answer.
+/// Intercepts the issuer's requests. Gets each request and a function for the normal response.
 type Front = Arc<dyn Fn(&Message, &dyn Fn() -> String) -> String + Send + Sync>;
 
 #[derive(Clone)]
@@ -30,21 +30,21 @@ pub(super) struct Issuer {
 #[derive(Default)]
 pub(super) struct Books {
     url: String,
-    /// Members `metadata`, `resource`, `answer`, `tokens`, `header` and `claims` change those
-    /// objects; the others are read where they count.
+    /// The quirks to imitate. The fields `metadata`, `resource`, `answer`, `tokens`, `header` and
+    /// `claims` patch those objects. Other fields are options, read where they apply.
     pub(super) habits: Value,
     pub(super) front: Option<Front>,
     pub(super) closed: BTreeSet<String>,
-    /// Whose each token is, and when it ends.
+    /// Each access token's user and expiry.
     pub(super) access: BTreeMap<String, (String, Instant)>,
-    /// Whose each token is, and the access token that came with it.
+    /// Each refresh token's user, and the access token that was issued with it.
     pub(super) refresh: BTreeMap<String, (String, String)>,
     codes: BTreeMap<String, Value>,
-    /// The forms that came to `/token`.
+    /// The forms that were posted to `/token`.
     pub(super) asked: Vec<Value>,
-    /// As whom the server has run calls.
+    /// The user of each call that the server ran.
     pub(super) ran: Vec<String>,
-    /// All that no node may write down.
+    /// Secrets that must not appear in any node's files.
     pub(super) secrets: Vec<String>,
 }
 
@@ -56,7 +56,7 @@ pub(super) fn challenge(verifier: &str) -> String {
     base64(Sha256::digest(verifier))
 }
 
-/// An object with these members in place of its own; `null` removes one.
+/// Merges `changes` into `object`. A `null` removes the field.
 pub(super) fn with(mut object: Value, changes: &Value) -> Value {
     let members = object.as_object_mut().unwrap();
     members.extend(changes.as_object().cloned().unwrap_or_default());
@@ -106,7 +106,7 @@ impl Issuer {
 }
 
 impl Books {
-    /// `URL` in a habit stands for the issuer's address.
+    /// Applies the patch named `habit`, with `URL` replaced by the issuer's address.
     fn changed(&self, object: Value, habit: &str) -> Value {
         with(
             object,
@@ -173,7 +173,7 @@ impl Books {
             (Err(_), Some(error)) => {
                 response(200, "", &json!({ "ok": false, "error": error }).to_string())
             }
-            // Some repeat what they were sent.
+            // Some issuers echo the request.
             (Err(error), None) => response(
                 400,
                 "",
@@ -196,7 +196,7 @@ impl Books {
         }
     }
 
-    /// The browser says in a header who sits before it.
+    /// The mock browser identifies its user in a header.
     fn authorize(&mut self, request: &Message) -> String {
         let (mut asked, code) = (query(request.target()), self.draw());
         let is_as_wanted = with(asked.clone(), &self.habits["wants"]) == asked;
@@ -243,7 +243,7 @@ impl Books {
         Ok(self.changed(tokens, "tokens"))
     }
 
-    /// The person whom a request for tokens is good for, and the nonce.
+    /// Validates a token request. Returns its user and the nonce.
     fn whose(&mut self, asked: &Value) -> Option<(String, Value)> {
         let exchanged = |token: &str, audience: &str| {
             let person = self.holder(word(&asked[token]))?;

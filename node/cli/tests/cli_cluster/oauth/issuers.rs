@@ -12,7 +12,7 @@ use super::servers::connected;
 use crate::node::text;
 use crate::web::{self, RESULT};
 
-/// A call passes, and so does one after the access token has expired.
+/// Checks that a call succeeds, both before and after the access token expires.
 fn calls_and_renews(company: &Company, issuer: &Issuer, grant: &Value) {
     assert_eq!(company.call_by(grant).body, RESULT);
     issuer.books().access.clear();
@@ -52,7 +52,7 @@ fn deviations_with_a_clear_meaning_are_accepted() {
 #[test]
 fn the_client_is_shown_where_the_issuer_looks_for_it() {
     let company = Company::start(1, "");
-    // The Python MCP SDK before and since it reads `Authorization`, and Okta.
+    // Imitates the Python MCP SDK (without and with support for `Authorization`) and Okta.
     for (name, method, wants_id, code) in [
         ("old", "client_secret_post", true, "invalid_request"),
         ("new", "client_secret_basic", true, "unauthorized_client"),
@@ -159,7 +159,7 @@ fn a_service_account_gets_its_tokens_without_a_browser() {
     assert_eq!(issuer.books().ran, ["app for stock"; 2]);
     assert_eq!(issuer.books().asked[1]["audience"], "stock-api");
 
-    // Tokens that have just replaced refused ones are not renewed again, so start with new ones.
+    // Tokens that have just replaced rejected ones are not renewed again, so start with new ones.
     assert!(
         company
             .connect("s", &[&app[..], &more].concat())
@@ -173,7 +173,7 @@ fn a_service_account_gets_its_tokens_without_a_browser() {
         401,
         &json!({ "error": "invalid_client" }),
     );
-    // A service account has no refresh token to lose, so one refusal does not sign it out.
+    // A service account has no refresh token to lose, so one rejection does not sign it out.
     let refused = company.call_by(&grant).body;
     assert!(refused.contains("try again later"), "{refused}");
     assert!(company.nodes[0].log().contains("invalid_client"));

@@ -1,4 +1,4 @@
-//! People sign in, refresh, and lose their access.
+//! Users sign in, refresh their tokens and lose access.
 
 mod renames;
 
@@ -135,7 +135,7 @@ fn five_refresh_one_token_at_once_a_thousand_times_and_a_late_copy_ends_the_sign
         }
         [tokens, ..] = all;
     }
-    // One that has missed two refreshes gets the newest tokens.
+    // A client that has missed two refreshes gets the newest tokens.
     let newest = company.refresh(&company.refresh(&tokens));
     assert_eq!(
         company.refresh(&tokens)["refresh_token"],
@@ -218,7 +218,7 @@ fn a_silent_provider_keeps_people_out_only_after_the_grace_and_ends_no_sign_in()
     company.apply(&json!({ "grace": "1ms" }));
     assert_eq!(company.refresh(&tokens)["error"], "temporarily_unavailable");
     company.provider.books().front = None;
-    // The pause after one failure.
+    // Wait out the backoff after one failure.
     sleep(Duration::from_millis(1100));
     assert_eq!(
         company.call("shop", &company.refresh(&tokens)).status(),
@@ -309,7 +309,7 @@ fn a_stream_outlasts_its_access_token_and_ends_with_the_account() {
         "Authorization: Bearer {}\r\nAccept: text/event-stream\r\n",
         word(&tokens["access_token"])
     );
-    // The gate has asked for the tools; that connection stays unanswered.
+    // The gateway has requested the tool list. Leave that connection unanswered.
     let _of_inventory = server.accept().unwrap();
     let (send, accepted) = std::sync::mpsc::sync_channel(1);
     std::thread::spawn(move || send.send(server.accept().unwrap().0));
@@ -331,7 +331,7 @@ fn a_stream_outlasts_its_access_token_and_ends_with_the_account() {
             .any(|line| line.unwrap() == ": still here")
     );
     company.provider.books().closed.insert("ann".to_owned());
-    // Less than the time between two signs of life.
+    // Shorter than the keep-alive interval.
     stream
         .set_read_timeout(Some(Duration::from_secs(14)))
         .unwrap();
@@ -391,7 +391,7 @@ fn connect_opens_the_browser_once_and_then_refreshes_by_itself() {
             child.wait_with_output().unwrap().stdout,
             format!("{RESULT}\n").as_bytes()
         );
-        // Other rules end the access token that it has saved.
+        // Changing the rules invalidates the saved access token.
         company.apply(&json!({ "access": access }));
     }
     assert_eq!(company.records("sign_in").len(), 1);

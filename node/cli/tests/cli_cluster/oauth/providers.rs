@@ -56,7 +56,7 @@ fn a_last_slash_in_the_issuer_and_a_clock_that_is_minutes_ahead_keep_nobody_out(
         json!({ "metadata": { "issuer": "URL/" }, "claims": { "nbf": ahead } });
     let tokens = company.sign_in("ann", "shop");
     assert_eq!(company.call("shop", &tokens).body, web::RESULT);
-    // The administrator adds the slash too, which changes nobody's account.
+    // The administrator adds the slash too, which must not change any user's account.
     let issuer = format!("{}/", company.provider.url);
     company.apply(&json!({ "provider": { "issuer": issuer } }));
     assert!(company.refresh(&tokens)["access_token"].is_string());
@@ -152,7 +152,7 @@ fn groups_that_cannot_be_read_refuse_the_sign_in() {
             "{body}"
         );
     }
-    // A readable answer without the claim is that of a user in no group, unless the rules differ.
+    // A valid response without the claim means no groups, unless `missing_groups` says otherwise.
     responds(
         &company.provider,
         "/userinfo",
@@ -312,7 +312,7 @@ fn tokens_that_list_hundreds_of_groups_are_stored_renewed_and_sealed_again() {
         company.call("shop", &company.refresh(&tokens)).body,
         web::RESULT
     );
-    // One for the code and one for the refresh.
+    // One provider refresh for redeeming the code, and one for the client's refresh.
     assert_eq!(company.provider.renewals(), 2);
     for (count, token_bytes, limit) in [(700, 40, "32 KiB"), (1, 140_000, "128 KiB")] {
         describe(count, token_bytes);

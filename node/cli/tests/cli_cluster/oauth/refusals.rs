@@ -1,4 +1,4 @@
-//! Bad input is refused with its reason, and nothing is stored. The cases are in `refusals.json`.
+//! Bad input is rejected with a reason, and nothing is stored. The cases are in `refusals.json`.
 
 use std::fs;
 use std::process::Output;
@@ -60,7 +60,7 @@ fn wrong_requests_of_clients_and_wrong_answers_of_the_provider_store_nothing() {
     }
     assert_eq!(company.records("admin"), before);
 
-    // A wrong try does not use the code up.
+    // A failed attempt does not consume the code.
     company.provider.books().habits = json!({});
     let back = company.authorize("ann", "shop");
     for case in cases("codes") {
@@ -184,7 +184,7 @@ fn a_wrong_issuer_connects_nothing() {
         &company.connect("s", &[LOOPBACK, "--parameter=state=x"]),
         "set by the gateway",
     );
-    // By its number and by its name.
+    // Both by IP address and by host name.
     for host in ["https://127.0.0.1", "https://localhost"] {
         refused(
             &company.connect(
@@ -200,7 +200,7 @@ fn a_wrong_issuer_connects_nothing() {
     refused(&company.connect("s", &flags), "larger than 524288 bytes");
     assert_eq!(company.records("admin"), before);
 
-    // An answer that has connected the server is worth nothing a second time.
+    // The `state` of a completed connection cannot be replayed.
     issuer.books().front = None;
     let first = company.connect("s", &flags);
     assert!(first.status.success(), "{first:?}");

@@ -1,4 +1,4 @@
-//! Dynamic registration at upstream issuers, and connections whose end is known.
+//! Dynamic client registration at upstream issuers, and connections with a known expiry.
 
 use std::sync::Arc;
 

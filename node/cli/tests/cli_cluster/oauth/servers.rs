@@ -1,4 +1,5 @@
-//! The gate signs in at servers, renews its tokens there, and calls them as a person.
+//! Upstream OAuth: the gateway signs in to servers, renews its tokens, and calls on a user's
+//! behalf.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +13,7 @@ use super::issuer::{Issuer, word};
 use crate::node::text;
 use crate::web::{self, RESULT};
 
-/// A server of this name that is connected, and a grant for it.
+/// Adds a server and connects it with OAuth. Returns its issuer and a grant for it.
 pub(super) fn connected(company: &Company, name: &str, habits: Value) -> (Issuer, Value) {
     let issuer = Issuer::start(habits);
     let grant = company.add(name, &issuer.server, &[]);
@@ -21,7 +22,7 @@ pub(super) fn connected(company: &Company, name: &str, habits: Value) -> (Issuer
     (issuer, grant)
 }
 
-/// `providers.json` has the habits that real ones are known for, and the flags that each needs.
+/// Asserts that `tollbook status` reports an outage of `server` with this cause.
 fn assert_outage(company: &Company, server: &str, cause: &str) {
     let status = text(&company.nodes[0].run_with(&["status"], "").stdout);
     let start = format!("error[upstream]: calls to server `{server}` fail");
@@ -60,7 +61,7 @@ fn each_known_provider_is_connected_renewed_and_signed_out_of() {
             json!([["oauth:server", 2]])
         );
 
-        // The gate remembers who it is at this issuer.
+        // The gateway remembers its client credentials for this issuer.
         let again: Vec<&str> = flags
             .into_iter()
             .filter(|flag| !flag.starts_with("--client-"))
@@ -129,7 +130,7 @@ fn neither_a_failing_issuer_nor_a_refusing_server_causes_a_renewal_for_each_call
         assert!(began.elapsed() < Duration::from_secs(60));
         sleep(Duration::from_millis(50));
     }
-    // After one second and after two more. The calls before have used no quota.
+    // The retries come after one second and after two more. The rejected calls used no quota.
     assert!(began.elapsed() >= Duration::from_secs(3));
     assert_eq!(
         (
@@ -188,7 +189,7 @@ fn with_each_owner_a_server_sees_only_the_account_of_who_calls() {
         ["eve", "sam"].map(|person| company.browser(person).go(&address, "no end").status()),
         [403, 200]
     );
-    // The same client again signs nobody out.
+    // Connecting the same client again signs no user out.
     company.admin(&["server", "connect-oauth", "s", "--each-owner", LOOPBACK]);
     for tokens in [&bob, &ann, &again] {
         company.call("s", tokens);
@@ -231,7 +232,7 @@ fn both_forms_of_exchange_give_a_server_the_token_of_who_calls() {
             company.provider.books().ran,
             ["ann", "bob", "ann", "sam"].map(|person| format!("{person} for {audience}"))
         );
-        // One code and one exchange for each person.
+        // One code and one exchange for each user.
         assert_eq!(company.provider.books().asked.len(), 6);
         company.finish(&[]);
     }

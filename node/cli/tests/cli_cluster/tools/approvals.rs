@@ -1,4 +1,4 @@
-//! A person approves one exact call.
+//! An approver approves one exact call.
 
 use serde_json::json;
 
@@ -73,7 +73,7 @@ fn waiting_arguments_are_sealed_and_outlast_a_crash_and_a_new_key_but_no_erasure
     office.nodes[0].kill();
     assert!(hits(office.home.path(), &[value.to_owned()]).is_empty());
     office.nodes[0].serve();
-    // The second succeeds only once the first key is gone.
+    // The second rotation succeeds only once the original key has been retired.
     for _ in 0..2 {
         eventually(|| {
             office.nodes[0]

@@ -34,7 +34,7 @@ fn readings(office: &Office) -> Vec<Value> {
     all
 }
 
-/// Runs a command in the office's folder, with no node.
+/// Runs a command in the fixture's temporary directory, without pointing it at a node.
 #[track_caller]
 fn offline(office: &Office, line: &str, code: i32) -> String {
     let (mut command, home) = (tollbook(), office.home.path());
@@ -151,7 +151,7 @@ fn every_node_gives_an_auditor_payloads_that_open_their_commitments() {
                 format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
             let whole = io::read_to_string(web::begin("POST", &url, &headers, body)).unwrap();
             assert!(whole.ends_with("0\r\n\r\n"), "{whole}");
-            // Chunks end where lines do.
+            // HTTP chunks end at line ends, so this filter removes the chunk framing.
             Vec::from_iter(whole.lines().filter(|line| line.starts_with('{'))).join("\n")
         };
         let lines = eventually(|| {

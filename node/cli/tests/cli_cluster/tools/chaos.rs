@@ -1,4 +1,4 @@
-//! Sums and approvals on three nodes. `make chaos` runs these at their full size.
+//! Label counters and approvals on three nodes. `make chaos` runs these at their full size.
 
 use std::collections::BTreeMap;
 use std::sync::Barrier;
@@ -11,7 +11,7 @@ use super::office::{
     Office, always_asks, assert_has, content, eventually, request_in, result, tool, whole,
 };
 
-/// Most calls here are denied.
+/// Lifts the limit on rejected requests, because most calls here are denied.
 const UNLIMITED: &str = "\n[limits]\nrefusals_per_second = 100000\nrefusals_burst = 100000\n";
 const CLIENTS: usize = 64;
 
@@ -92,7 +92,7 @@ fn an_approved_call_passes_once_among_many_clients() {
         if let Some(leader) = leader {
             office.nodes[leader].serve();
         }
-        // Where a crash took every client's attempt, the first of these uses the approval.
+        // If a crash aborted every client's attempt, the first of these calls uses the approval.
         let first = agent.at(&office.nodes[0]);
         eventually(|| {
             first
@@ -114,7 +114,7 @@ fn an_approved_call_passes_once_among_many_clients() {
     let mut used =
         Vec::from_iter(admitted.map(|intent| intent["request"].as_str().unwrap().to_owned()));
     used.sort();
-    // A call that was never sent gives its approval back.
+    // A call that was never sent releases its approval, so a request ID can appear twice.
     used.dedup();
     assert!(used.iter().eq(heard.keys()));
     let sent: usize = heard.values().sum();

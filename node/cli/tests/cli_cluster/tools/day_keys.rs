@@ -1,4 +1,4 @@
-//! Day keys at real nodes: sealed, read from disk, restored, and erased by user.
+//! Day keys on real nodes: encrypted, read from disk, restored, and erased by user.
 
 use std::fs;
 

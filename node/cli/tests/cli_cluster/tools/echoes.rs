@@ -1,4 +1,4 @@
-//! A server repeats its credential, and neither a client nor a file gets it.
+//! When a server echoes its credential, it reaches neither a client nor a file.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! The rules and labels of `*` reach all that a server writes, and merely connecting labels nobody.
+//! The filters and labels of `*` apply to everything that a server sends. Merely connecting adds no
+//! labels to a user.
 
 use serde_json::{Value, json};
 

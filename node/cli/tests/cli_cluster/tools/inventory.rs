@@ -1,4 +1,4 @@
-//! Tools stay as they were accepted, and arguments fit their schemas.
+//! Tool pinning, and validation of arguments against the pinned schemas.
 
 mod published;
 
@@ -10,7 +10,7 @@ use super::office::{Agent, Office, always_asks, assert_has, eventually, request_
 use crate::web;
 
 impl Office {
-    /// Each tool with its state and the words of its findings.
+    /// Each tool's name, state and kinds of findings.
     fn states(&self, server: &str) -> Vec<String> {
         let listed = self.json(&format!("server tools {server}"));
         let state = |tool: &Value| {

@@ -1,4 +1,5 @@
-//! Names from outside stay text in a terminal, and a user is one user in every spelling.
+//! Untrusted names cannot control a terminal, and every spelling of a user name finds the same
+//! user.
 
 use serde_json::{Value, json};
 

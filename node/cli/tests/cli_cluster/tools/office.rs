@@ -1,4 +1,4 @@
-//! Nodes, servers whose tools and answers a test sets, agents, and people with roles.
+//! The main fixture: a cluster, scripted servers, agents, and users with roles.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -21,12 +21,12 @@ pub(crate) struct Office {
     pub(crate) home: TempDir,
 }
 
-/// What a server says, and has heard.
+/// A scripted server's responses, and the requests that it has received.
 #[derive(Default)]
 pub(crate) struct Script {
-    /// The pages of its list.
+    /// The pages of its tool list.
     pub(crate) pages: Vec<Value>,
-    /// Its whole response to everything else.
+    /// The raw HTTP response to all other requests.
     pub(crate) answer: String,
     pub(crate) instructions: String,
     pub(crate) heard: Vec<Message>,
@@ -56,7 +56,7 @@ pub(crate) fn whole(message: &Value) -> String {
     web::response(200, "", &message.to_string())
 }
 
-/// A stream of events, whose ids count from 1.
+/// An SSE response whose event IDs count from 1.
 pub(crate) fn events(messages: &[&Value]) -> String {
     let events = (1..)
         .zip(messages)
@@ -68,7 +68,7 @@ pub(crate) fn events(messages: &[&Value]) -> String {
     )
 }
 
-/// A rule that asks about each call.
+/// Tool rules that require approval for every call.
 pub(crate) fn always_asks() -> Value {
     json!({"deny_if": [{"conditions": [{"path": "args", "op": "exists"}], "ask": "1h"}]})
 }
@@ -78,7 +78,7 @@ pub(crate) fn message_in(answer: &str) -> Value {
     serde_json::from_str(answer.lines().last().unwrap()).expect(answer)
 }
 
-/// The id in an answer that asks for approval.
+/// The request ID in a response that asks for approval.
 pub(crate) fn request_in(answer: &str) -> String {
     let id = answer
         .split_once("[APPROVAL NEEDED] ")
@@ -91,7 +91,7 @@ pub(crate) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "no `{part}` in: {text}");
 }
 
-/// Tries until there is something.
+/// Retries until `attempt` returns `Some`. Panics after 60 seconds.
 pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
@@ -143,7 +143,7 @@ impl Office {
         file.to_str().unwrap().to_owned()
     }
 
-    /// All that a command prints, which must end with this code.
+    /// Runs a command, asserts its exit code, and returns its stdout and stderr.
     #[track_caller]
     pub(crate) fn run(&self, line: &str, code: i32) -> String {
         let output = self.nodes[0].run_with(&Vec::from_iter(line.split_whitespace()), "value");
@@ -155,7 +155,7 @@ impl Office {
         self.nodes[0].json(&Vec::from_iter(line.split_whitespace()))
     }
 
-    /// `words` are the server's name and flags.
+    /// Starts and adds a scripted server. `words` are the server's name and flags.
     pub(crate) fn server(&self, words: &str, pages: &[Value]) -> Arc<Mutex<Script>> {
         let script = Arc::new(Mutex::new(Script {
             pages: pages.to_vec(),
@@ -200,7 +200,7 @@ impl Office {
         }
     }
 
-    /// Gives a person a role: the token, and the flag by which commands use it.
+    /// Assigns a role to a user. Returns the token, and the flag that passes it to commands.
     pub(crate) fn person(&self, name: &str, role: &str) -> (String, String) {
         let token = self.json(&format!("admin add {name} --role {role}"))["token"]
             .as_str()
@@ -210,7 +210,7 @@ impl Office {
         (token, flag)
     }
 
-    /// Asks a node's admin API. `route` is a method and a path.
+    /// Sends a request to a node's admin API. `route` is a method and a path.
     pub(crate) fn api(&self, node: usize, token: &str, route: &str, body: &str) -> Message {
         let (method, path) = route.split_once(' ').unwrap();
         let base = self.nodes[node].address("admin")
@@ -305,7 +305,7 @@ impl Agent {
         )
     }
 
-    /// The whole response as it came, or as much as came before the node died.
+    /// Returns the raw response, or as much of it as arrived before the node died.
     pub(crate) fn send(&self, method: &str, body: &str) -> String {
         let mut response = String::new();
         drop(

@@ -1,4 +1,4 @@
-//! A secret that a server sends, by whichever way, reaches no client and no file.
+//! Response filtering: a secret that a server sends, by any route, reaches no client and no file.
 
 use serde_json::{Value, json};
 
@@ -53,7 +53,7 @@ fn a_planted_secret_arrives_by_no_way() {
             let batch = r#"[{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}]"#;
             got(agent.send("POST", batch), mark);
         }
-        // A stream that breaks off, its rest, and the same rest once more.
+        // Interrupt a stream, then resume it twice from the same event.
         says(events(&[
             &json!({"jsonrpc": "2.0", "method": "notifications/progress"}),
         ]));
@@ -64,7 +64,7 @@ fn a_planted_secret_arrives_by_no_way() {
         }
         says(events(&[&progress, &log]));
         got(listener.with("Last-Event-ID: 77").send("GET", ""), "200 OK");
-        // A task, whose policy has lost its rules by the time of the result.
+        // A task's result is still filtered after the policy's rules have been removed.
         says(whole(&result(&json!({"task": {"taskId": "t1"}}))));
         call(&agent);
         office.apply(action, &json!({}));

@@ -43,7 +43,7 @@ fn each_route_takes_only_the_roles_that_have_its_permission() {
             let short = path.trim_start_matches("/api/v1/");
             let is_extra = role == "backup" && ALSO_FOR_BACKUP.contains(&short);
             let is_denied = !routes.contains(&needs) && !is_extra;
-            // The state is no text, and its head says enough.
+            // The state is binary, and the response headers are enough here.
             let method = if path.ends_with("/state") {
                 "HEAD"
             } else {

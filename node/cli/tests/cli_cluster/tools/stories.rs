@@ -1,4 +1,4 @@
-//! `policy test` with stories, which are also the cases of the language's edges.
+//! `policy test` with scenarios, which also cover the policy language's edge cases.
 
 use std::fs;
 

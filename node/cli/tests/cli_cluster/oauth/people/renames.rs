@@ -208,7 +208,7 @@ impl World {
         to
     }
 
-    /// On the node, which uses its state, and in the files.
+    /// Searches by user, both through the node (which uses its state) and directly in the files.
     fn check_search(&self, name: &str) {
         let all = self.ever_named(name);
         let by_id = self.users.iter().find(|user| user.id == name);

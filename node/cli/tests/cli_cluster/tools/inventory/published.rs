@@ -1,4 +1,4 @@
-//! The tools of published MCP servers, on the code that a node runs. See `published/README.md`.
+//! Runs the tools of published MCP servers through a node's checks. See `published/README.md`.
 
 use std::fs;
 use std::path::Path;
@@ -83,7 +83,7 @@ impl Published {
     }
 }
 
-/// Findings are about two servers. In one of the first two orders each comes after each other.
+/// Findings concern pairs of servers. The first two orders cover both orders of every pair.
 #[test]
 fn no_harmless_tool_is_quarantined_in_any_order_of_adding_the_servers() {
     let all = published();
