@@ -1,21 +1,21 @@
-//! A comment that names a page names one of the tree: whoever reads it must be able to look.
+//! Checks that every Markdown page named in a comment exists in the repository.
 
 use crate::tree::{self, File};
 
-/// What begins a comment in a file of this name; none where nobody writes any.
+/// The comment marker for a file, or `None` if the file has no comments.
 fn mark_of(path: &str) -> Option<&'static str> {
     let name = path.rsplit('/').next().unwrap_or(path);
     match name.rsplit_once('.').map(|(_, ending)| ending) {
         Some("go" | "mjs" | "rs") => Some("//"),
-        // Scripts and the Makefile have no ending. Nor have inputs that once broke something, and
-        // the files of a backup.
+        // Scripts and the Makefile have no extension. Neither do regression inputs and backup
+        // files, which are skipped.
         None if !path.contains("/regressions/") && !path.contains("/earlier-backup/") => Some("#"),
         Some("py" | "sh" | "toml" | "yaml" | "yml") => Some("#"),
         None | Some(_) => None,
     }
 }
 
-/// `files`: all that a comment may name.
+/// Finds comments that name a page that is not in `files`.
 fn missing(sources: &[File], files: &[String]) -> Vec<String> {
     let mut findings = Vec::new();
     for (path, text) in sources {
@@ -34,7 +34,7 @@ fn missing(sources: &[File], files: &[String]) -> Vec<String> {
     findings
 }
 
-/// What follows the first mark that is not in the middle of a word, as in an address.
+/// The text from the first comment marker that is not inside a word, such as a URL.
 fn comment_of<'a>(line: &'a str, mark: &str) -> &'a str {
     let mut marks = line.match_indices(mark);
     let comment = marks.find_map(|(at, _)| {
@@ -45,7 +45,7 @@ fn comment_of<'a>(line: &'a str, mark: &str) -> &'a str {
     comment.unwrap_or_default()
 }
 
-/// The pages that a comment names; not those of other places, which have an address.
+/// The pages that a comment names, excluding URLs.
 fn pages(comment: &str) -> impl Iterator<Item = &str> {
     let ends = |c: char| !c.is_alphanumeric() && !"-_./:".contains(c);
     let words = comment
@@ -63,7 +63,7 @@ fn comments_name_pages_that_are_there() {
 #[test]
 fn a_missing_page_is_found() {
     let files = ["docs/there.md".to_owned(), "a/b/FORMAT.md".to_owned()];
-    // Spelt with another ending, so that this file does not find itself.
+    // Uses a different extension, so that the check does not flag this file.
     let source = "//! As docs/there.page has it, and `FORMAT.page`.\n\
                   let page = \"GONE.page\"; // See https://example.com/GONE.page.\n\
                   \x20   /// No more than GONE.page, \"Limits\", allows.\n\

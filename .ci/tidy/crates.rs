@@ -1,12 +1,12 @@
-//! Who may use whom: edges between our crates, and the users of each heavy library.
+//! Checks the dependencies between our crates, and which crates use each heavy library.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
 use crate::tree::{self, File};
 
-/// Our crates that ship, and whom each may use. A crate exists because of something that it must
-/// not know, so a new edge is a change of the design.
+/// The shipped crates and their allowed dependencies. Each crate boundary hides something on
+/// purpose, so a new edge is a design change.
 const EDGES: [(&str, &[&str]); 14] = [
     (
         "tollbook",
@@ -120,17 +120,17 @@ const HEAVY: [(&str, &[&str]); 12] = [
     ("simd-json", &["tollbook-mcp"]),
 ];
 
-/// Trees that stay small, with their count of packages (the crate itself included).
+/// Crates with a size limit on their dependency tree, in packages (the crate itself included).
 const SMALL: [(&str, usize); 3] = [
     ("tollbook-audit", 27),
     ("tollbook-policy", 60),
     ("tollbook-state", 45),
 ];
 
-/// What no small tree contains.
+/// Libraries that no crate in `SMALL` may depend on.
 const NEVER: [&str; 3] = ["openraft", "rocksdb", "tokio"];
 
-/// What these manifests use and the tables do not allow. What only tests use is free.
+/// Finds dependencies that the tables do not allow. Dev-dependencies are not checked.
 fn forbidden(manifests: &[File]) -> Vec<String> {
     let mut findings = Vec::new();
     for (path, text) in manifests {
@@ -167,7 +167,7 @@ fn forbidden(manifests: &[File]) -> Vec<String> {
     findings
 }
 
-/// The package that a manifest describes; none for one that only holds a workspace together.
+/// The package name in a manifest, or `None` for a virtual workspace manifest.
 fn name_of(manifest: &str) -> Option<&str> {
     let (_, package) = manifest.split_once("[package]\n")?;
     let name = package
@@ -176,14 +176,14 @@ fn name_of(manifest: &str) -> Option<&str> {
     Some(name.trim_matches('"'))
 }
 
-/// What a manifest names in its tables of normal dependencies, and at which line.
+/// The normal dependencies in a manifest, with their line numbers.
 fn dependencies(manifest: &str) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
     let mut is_normal = false;
     for (at, line) in manifest.lines().enumerate() {
         if let Some(table) = line.strip_prefix('[') {
             let table = table.trim_end_matches(']');
-            // Also those of one platform: `target.'cfg(unix)'.dependencies`.
+            // Includes platform-specific tables: `target.'cfg(unix)'.dependencies`.
             is_normal = table.rsplit('.').next() == Some("dependencies");
             let alone = table.strip_prefix("dependencies.");
             found.extend(alone.map(|name| (at + 1, name)));

@@ -1,10 +1,10 @@
-//! Shape of files: length, blanks, reminders, orphans, import blocks, first lines.
+//! Checks source files: length, whitespace, reminders, orphaned files, import order and crate docs.
 
 use crate::tree::{self, File};
 
-/// Lines of a Rust file, at most, by the first of these that its path begins with.
+/// The maximum number of lines in a Rust file. The first matching path prefix applies.
 const LINES_MAX: [(&str, usize); 6] = [
-    // All steps of a call and their order, for whoever reads the gate for the first time.
+    // The overview of the request pipeline, which should stay short for new readers.
     ("node/gate/src/request.rs", 120),
     ("node/cli/", 600),
     ("node/control/", 600),
@@ -12,7 +12,6 @@ const LINES_MAX: [(&str, usize); 6] = [
     ("node/upstream/", 600),
     ("", 800),
 ];
-/// Columns of a line of Rust, at most.
 const COLUMNS_MAX: usize = 100;
 /// The crate names that make an import one of ours.
 const OURS: [&str; 5] = ["crate", "self", "super", "tollbook", "common"];
@@ -80,7 +79,7 @@ fn lines_are_short_and_end_clean() {
 
 #[test]
 fn reminders_name_an_issue() {
-    // Spelt apart, so that this file does not find itself.
+    // Split up, so that the check does not flag this file.
     let words = [
         concat!("TO", "DO"),
         concat!("FIX", "ME"),

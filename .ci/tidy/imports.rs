@@ -69,7 +69,7 @@ fn cycles_in(folder: &str, files: &[File]) -> Vec<String> {
     findings
 }
 
-/// The shortest way from one module to another along their imports, both ends included.
+/// The shortest import path from one module to another, both ends included.
 fn way(imports: &Imports, from: &str, to: &str) -> Option<Vec<String>> {
     let mut ways = VecDeque::from([vec![from.to_owned()]]);
     let mut seen = BTreeSet::new();
@@ -160,7 +160,7 @@ fn module_path(path: &str) -> Vec<String> {
         .collect()
 }
 
-/// What a parent file imports from its modules, by name: others find it there as `super::Name`.
+/// Collects a parent file's imports from its modules, which siblings can use as `super::Name`.
 fn find_handed_on(
     root: &[TokenTree],
     modules: &BTreeSet<&str>,
@@ -208,7 +208,7 @@ fn find_reached(all: &[TokenTree], here: &[String], reached: &mut Vec<(Vec<Strin
             let inside: Vec<TokenTree> = group.stream().into_iter().collect();
             find_reached(&inside, &here, reached);
         }
-        // As serde is told of functions: `with = "crate::times::micros"`.
+        // A path in a serde attribute: `with = "crate::times::micros"`.
         if let TokenTree::Literal(text) = token
             && let Some(path) = text.to_string().strip_prefix("\"crate::")
         {
@@ -230,7 +230,7 @@ fn is_separator(all: &[TokenTree], at: usize) -> bool {
     tokens::is_mark(all.get(at), ':') && tokens::is_mark(all.get(at + 1), ':')
 }
 
-/// Reads the rest of a path that has come to the module `so_far`.
+/// Parses the rest of a path whose prefix resolves to the module `so_far`.
 fn follow(rest: &[TokenTree], mut so_far: Vec<String>, reached: &mut Vec<(Vec<String>, usize)>) {
     match rest.first() {
         Some(TokenTree::Group(group)) if group.delimiter() == Delimiter::Brace => {

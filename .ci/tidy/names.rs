@@ -1,4 +1,4 @@
-//! One name means one thing: who searches the crates that ship for a type finds one.
+//! Checks that type names are unique across the shipped crates, so that a search finds one type.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use crate::tree::{self, File};
 /// The folders of the crates that ship.
 const SHIPPED: [&str; 4] = ["node/", "raft/consensus/", "raft/state/", "storage/"];
 
-/// Things that several crates have a form of: as a policy says it, as the state keeps it, as the
-/// admin API shows it. Each crate has at most one.
+/// Concepts that have a type in several crates, such as the policy's, the state's and the admin
+/// API's form. Each crate has at most one type with each name.
 const SAME_THING: [&str; 18] = [
     "Cause",
     "Charge",

@@ -47,10 +47,10 @@ fn pages_describe_the_sources_as_they_are() {
     tree::none(&findings);
 }
 
-/// The page that says which files to change for what.
+/// The page that lists the files to change for each task.
 const WHERE_TO_CHANGE: &str = "CONTRIBUTING.md";
 
-/// Endings by which a word is known for a file's name, whatever folder it names.
+/// Extensions that identify a word as a file name, in any folder.
 const ENDINGS: [&str; 9] = [
     ".hex", ".json", ".jsonl", ".md", ".mjs", ".py", ".rs", ".sh", ".toml",
 ];
@@ -61,7 +61,7 @@ fn lost_paths((page, text): &File, files: &[String]) -> Vec<String> {
         .iter()
         .filter_map(|file| Some(file.split_once('/')?.0))
         .collect();
-    // Not `tools/call`, which begins with no folder of ours.
+    // Excludes words like `tools/call`, which do not start with a top-level folder.
     let is_path = |word: &&str| {
         let top = word.split_once('/').map(|(top, _)| top);
         let is_plain = !word.contains([' ', '<', '*', '{', ':']);
@@ -135,7 +135,7 @@ fn each_security_promise_names_tests_that_exist() {
     tree::none(&findings);
 }
 
-/// Every test and every group of rows that `docs/internals/attacks.md` names is there.
+/// Every test and every group of rows that `docs/internals/attacks.md` names exists.
 #[test]
 fn the_tests_of_known_attacks_exist() {
     let page = tree::read("docs/internals/attacks.md");
@@ -160,7 +160,7 @@ fn the_tests_of_known_attacks_exist() {
     tree::none(&findings);
 }
 
-/// Every field of `Limits` and `Deadlines` is a row of the page of settings.
+/// Every field of `Limits` and `Deadlines` is in the configuration reference.
 #[test]
 fn every_limit_is_in_the_page_of_settings() {
     let page = tree::read("docs/reference/configuration.md");
@@ -181,7 +181,7 @@ fn every_limit_is_in_the_page_of_settings() {
     tree::none(&findings);
 }
 
-/// Every variant of `Refusal` has a row in its table and a case in the way tests.
+/// Every variant of `Refusal` has a row in its table and a case in the end-to-end tests.
 #[test]
 fn every_refusal_is_shown_and_tried() {
     let source = tree::read("node/gate/src/answer/refusal.rs");
@@ -204,7 +204,7 @@ fn every_refusal_is_shown_and_tried() {
     let mut findings = Vec::new();
     for line in body
         .lines()
-        // Not the fields of a variant, which stand further in.
+        // Skip the fields of a variant, which are indented further.
         .filter(|line| line.starts_with("    ") && !line.starts_with("     "))
         .filter(|line| !line.contains("///"))
     {

@@ -1,19 +1,18 @@
-//! A struct that works has few fields: whoever takes it whole should need most of it. Records of
-//! data may have as many as there are things to say.
+//! Limits the number of fields in structs with behaviour, since code that takes a whole struct
+//! should need most of it. Plain data structs are exempt.
 
 use proc_macro2::{Delimiter, Group, TokenTree};
 
 use crate::tokens;
 use crate::tree::{self, File};
 
-/// Fields of a struct that is no record, at most.
+/// The most fields in a struct that is not plain data.
 const FIELDS_MAX: usize = 16;
 
-/// What makes a struct a record when it derives it or has it: other programs and people read and
-/// write its fields by name.
+/// Traits that mark a struct as plain data, because its fields are an external interface.
 const RECORDS: [&str; 3] = ["Args", "Deserialize", "Serialize"];
 
-/// Structs that may have more, by file and name, and why.
+/// Exceptions to the limit: file, struct name and reason.
 const LARGE: [(&str, &str, &str); 4] = [
     (
         "raft/state/src/lib.rs",
@@ -76,7 +75,7 @@ fn find_large(file: &File, all: &[TokenTree], findings: &mut Vec<String>) {
     }
 }
 
-/// The named fields of a struct whose name comes first here.
+/// The named fields of the struct whose name is the first token.
 fn body(rest: &[TokenTree]) -> Option<&Group> {
     let ends =
         |token: &&TokenTree| is_group(token, Delimiter::Brace) || tokens::is_mark(Some(token), ';');
@@ -86,7 +85,7 @@ fn body(rest: &[TokenTree]) -> Option<&Group> {
     }
 }
 
-/// How many fields there are, and how many of them everybody sees.
+/// Returns the number of fields and the number of `pub` fields.
 fn count_fields(body: &Group) -> (usize, usize) {
     let all: Vec<TokenTree> = body.stream().into_iter().collect();
     let (mut fields, mut public) = (0, 0);
@@ -101,7 +100,7 @@ fn count_fields(body: &Group) -> (usize, usize) {
     (fields, public)
 }
 
-/// Whether one of the attributes that stand last here, but for a visibility, makes it a record.
+/// Whether the attributes at the end of `before`, ignoring visibility, derive one of `RECORDS`.
 fn derives(before: &[TokenTree]) -> bool {
     let mut attributes = before
         .iter()
@@ -122,7 +121,7 @@ fn is_group(token: &TokenTree, delimiter: Delimiter) -> bool {
     matches!(token, TokenTree::Group(group) if group.delimiter() == delimiter)
 }
 
-/// Whether the same file says by hand how the struct is read or written.
+/// Whether the file implements `Serialize` or `Deserialize` for the struct by hand.
 fn has(text: &str, name: &str) -> bool {
     let ways = ["Serialize for", "Deserialize<'de> for"];
     ways.iter()
@@ -134,7 +133,7 @@ fn structs_that_work_have_few_fields() {
     tree::none(&large(&tree::sources()));
 }
 
-/// A struct of that many fields after `head`, each with `visibility`.
+/// A file with `head`, then a struct with `fields` fields that each have `visibility`.
 fn planted(head: &str, visibility: &str, fields: usize) -> [File; 1] {
     let fields: String = (0..fields)
         .map(|at| format!("    {visibility}f{at}: std::sync::Arc<[u8; 2]>,\n"))

@@ -1,8 +1,8 @@
-//! The tree checks itself: who may use whom, how long files are, whether pages and sources agree.
-//! Nothing here ships.
+//! Repository lints: allowed dependencies, file lengths, and agreement between documentation and
+//! source. Not shipped.
 //!
-//! A check is a function from files to findings. One test hands it the tree, another a file with
-//! the fault that it is there to find.
+//! Each check is a function from files to findings. One test runs it on the repository, and another
+//! on a file with a planted fault.
 
 #[cfg(test)]
 mod comments;

@@ -1,16 +1,16 @@
-//! Rust sources as tokens that know their lines. Comments are gone, and so is what only tests see.
+//! Tokenizes Rust source, with line numbers. Comments and test-only code are dropped.
 
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
 use crate::tree::File;
 
-/// Whether only tests see this file.
+/// Whether the file is test-only.
 pub(crate) fn is_for_tests(path: &str) -> bool {
     path.split('/')
         .any(|part| part == "tests" || part == "tests.rs")
 }
 
-/// The tokens of a source, but for items under `#[cfg(test)]`.
+/// The tokens of a source file, without items under `#[cfg(test)]`.
 pub(crate) fn shipped((path, text): &File) -> Vec<TokenTree> {
     let tokens: TokenStream = text
         .parse()
@@ -27,7 +27,7 @@ fn without_tests(tokens: TokenStream) -> Vec<TokenTree> {
             continue;
         };
         if is_test_only(&group) {
-            // The `#` before it, and the item after it.
+            // Drop the preceding `#` and the following item.
             kept.pop();
             rest.by_ref().find(ends_an_item);
             continue;
@@ -53,12 +53,12 @@ fn ends_an_item(token: &TokenTree) -> bool {
     }
 }
 
-/// Whether this token is that word.
+/// Whether the token is the identifier or keyword `word`.
 pub(crate) fn is_word(token: Option<&TokenTree>, word: &str) -> bool {
     matches!(token, Some(TokenTree::Ident(ident)) if ident == word)
 }
 
-/// Whether this token is that character.
+/// Whether the token is the punctuation character `mark`.
 pub(crate) fn is_mark(token: Option<&TokenTree>, mark: char) -> bool {
     matches!(token, Some(TokenTree::Punct(punct)) if punct.as_char() == mark)
 }

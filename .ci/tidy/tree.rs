@@ -1,4 +1,4 @@
-//! The checkout, as the checks see it.
+//! Reads the repository's files for the checks.
 
 use std::path::{Path, PathBuf};
 
@@ -14,13 +14,13 @@ pub(crate) fn root() -> PathBuf {
         .to_owned()
 }
 
-/// A file of the tree, relative to its root.
+/// Reads a file by its path relative to the root.
 pub(crate) fn read(path: &str) -> String {
     let full = root().join(path);
     std::fs::read_to_string(&full).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Every file below the root that is ours to keep tidy, relative to the root.
+/// Every file in the repository except build output and dependencies, relative to the root.
 pub(crate) fn files() -> Vec<String> {
     let root = root();
     let mut found = Vec::new();
@@ -45,7 +45,7 @@ pub(crate) fn files() -> Vec<String> {
     found
 }
 
-/// The files whose paths `is_wanted`, with their texts.
+/// The files whose path satisfies `is_wanted`, with their contents.
 pub(crate) fn texts(is_wanted: impl Fn(&str) -> bool) -> Vec<File> {
     let paths = files().into_iter().filter(|path| is_wanted(path));
     paths.map(|path| (path.clone(), read(&path))).collect()
