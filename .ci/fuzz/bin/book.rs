@@ -1,4 +1,4 @@
-//! Any bytes for [`tollbook_fuzz::book`].
+//! Fuzz target for [`tollbook_fuzz::book`].
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| tollbook_fuzz::book(data));

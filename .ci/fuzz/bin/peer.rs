@@ -1,4 +1,4 @@
-//! Any bytes for [`tollbook_fuzz::peer`].
+//! Fuzz target for [`tollbook_fuzz::peer`].
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| tollbook_fuzz::peer(data));

@@ -1,11 +1,12 @@
-//! Prints generated documents that the gate accepts, and what it reads in them, for the readers of
-//! other languages in `.ci/peers`. No JSON: what is held against a reader must not go through it.
+//! Prints generated documents that the gateway accepts, with the values that it parses from them,
+//! for comparison with other languages' parsers in `.ci/peers`. The output is not JSON, because the
+//! expected values must not pass through the parser under test.
 //!
-//! A document is a line `doc` and its bytes in hexadecimal, then a line for every scalar and every
-//! empty array or object: kind, path, and what is there. A step of a path is `k` and the bytes of
-//! the key, or `i` and the index. Of a number there are the bits of its binary64 (zero without its
-//! sign) and, of an integer token, its digits; of one that the policy language calls ambiguous,
-//! `?`, since there readers may differ.
+//! Each document is a line with `doc` and its bytes in hex, then one line (kind, path, value) for
+//! every scalar and every empty array or object. A path segment is `k` and the key's bytes, or `i`
+//! and the index. A number is printed as its binary64 bits (zero is unsigned) and, for an integer
+//! token, its digits. A number that the policy language considers ambiguous is printed as `?`,
+//! since parsers may disagree on it.
 
 use std::io::{self, BufWriter, Write};
 
@@ -64,7 +65,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Asks the policy language itself: what it cannot compare, it denies.
+/// Asks the policy engine itself, which denies a number that it cannot compare.
 fn is_ambiguous(number: &str) -> bool {
     let rules = r#"{"deny_if":[{"conditions":[{"path":"args.n","op":"lt","value":0}]},
         {"conditions":[{"path":"args.n","op":"gte","value":0}]}]}"#;

@@ -1,4 +1,4 @@
-//! Bytes as parts of an audit log, and of what people carry away from one.
+//! Fuzzes the audit log's formats: records, segments, checkpoints, proofs and disclosures.
 
 use std::fmt::Display;
 use std::str::from_utf8;
@@ -28,10 +28,10 @@ const ENTRY: FrameOrigin = FrameOrigin {
 static KEY: LazyLock<LogKey> =
     LazyLock::new(|| LogKey::from_seed(ORIGIN, &[7; 32]).expect("a good name"));
 
-/// The first byte says what the others are. Texts that are read are written back as they were, so
-/// each has one spelling. A record is JSON to every reader. Of a log whose records are the lines,
-/// and of a segment that is the bytes as they are, the verifier says the same wherever they are
-/// cut.
+/// The first byte selects how the rest is interpreted. A parsed text must print back unchanged, so
+/// each has a single encoding. An accepted record must be valid JSON. The verifier's result must
+/// not depend on how its input is chunked, both for a log with the input's lines as records and for
+/// the raw input as a segment.
 ///
 /// # Panics
 /// If that does not hold.
@@ -82,7 +82,7 @@ fn record(bytes: &[u8]) {
     };
     let json: Value = serde_json::from_slice(bytes).expect("a record is JSON");
     if view.newer > 0 || view.kind == RecordKind::Newer {
-        // What is not known may have any name, also one that another kind has.
+        // An unknown field may have any name, even one that another record kind uses.
         assert!(bytes.starts_with(b"{\"v\":2,"));
         return;
     }
@@ -102,7 +102,7 @@ fn pairs<'v>(json: &'v Value, name: &str) -> impl Iterator<Item = (&'v str, &'v 
     pairs.filter_map(move |pair| Some((text(pair, 0)?, text(pair, 1)?)))
 }
 
-/// A segment of these records, framed and chained as it should be, whatever they say.
+/// Builds a correctly framed and chained segment from arbitrary records.
 fn log_of(records: &[Vec<u8>]) -> Vec<u8> {
     let log_key = KEY.verifier().to_string();
     let genesis = Record::Genesis(GenesisRecord {
@@ -129,14 +129,15 @@ fn segment(bytes: &[u8], cut: usize) {
     let whole = verified(bytes, usize::MAX);
     let pieces = verified(bytes, cut);
     assert_eq!(whole, pieces);
-    // Nothing vouches for it.
+    // No checkpoint covers the segment, so it cannot be valid.
     assert!(!matches!(
         whole.0,
         BookVerdict::Valid | BookVerdict::Exceptions
     ));
 }
 
-/// The verdict and the failed check on a log of this segment alone, read so many bytes at a time.
+/// Verifies a log of this one segment, `cut` bytes at a time. Returns the result, the failed check
+/// and the record count.
 fn verified(bytes: &[u8], cut: usize) -> (BookVerdict, Option<&'static str>, u64) {
     let trust = Trust::parse(single_signer_text(&KEY.verifier()).as_bytes());
     let trust = trust.expect("our own text");

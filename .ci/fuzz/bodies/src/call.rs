@@ -1,4 +1,4 @@
-//! Bytes as the body of a request.
+//! Fuzzes the parsing of request bodies.
 
 use std::sync::LazyLock;
 
@@ -12,12 +12,13 @@ use crate::tree::{Spelling, Tree};
 
 const JSON: ProfileLimits = MessageLimits::DEFAULT.json;
 
-/// A policy that uses all of the language.
+/// A policy that uses every feature of the language.
 static RICH: LazyLock<Policy> =
     LazyLock::new(|| check(include_str!("rich.policy.json")).expect("it loads"));
 
-/// The vector reader, the scalar one and `serde_json` with the profile's words accept the same
-/// bodies and read the same at every path; an accepted call is decided alike however it is spelt.
+/// The SIMD parser, the scalar parser and `serde_json` (plus the strict profile's rules) must
+/// accept the same bodies and parse the same values. An accepted call must get the same decision in
+/// every JSON encoding.
 ///
 /// # Panics
 /// If that does not hold.
@@ -26,7 +27,7 @@ pub fn call(data: &[u8]) {
     let fast = Parser::new(JSON).parse(data.to_vec()).ok();
     let slow = text.and_then(|text| parse(text.to_owned(), &JSON).ok());
     let tree = text.and_then(|text| Tree::read(text, JSON.depth));
-    // What is too large for a document of these many bytes is for other tests.
+    // Size limits are covered by other tests.
     let tree = tree.filter(|tree| tree.is_unambiguous());
     assert_eq!(fast.is_some(), slow.is_some(), "vector and scalar");
     assert_eq!(slow.is_some(), tree.is_some(), "scalar and serde_json");
@@ -50,8 +51,8 @@ pub fn call(data: &[u8]) {
     }
 }
 
-/// The reader takes other paths near the end of a text, so the text is also read with spaces
-/// after it.
+/// The parser takes different code paths near the end of the input, so the text is also parsed with
+/// trailing spaces.
 fn each_instruction_set(text: &str, scalar: Option<&Json>) {
     let expected = scalar.map(|json| (spans(json), Tree::of_ours(json.root())));
     for set in InstructionSet::available() {
@@ -86,7 +87,7 @@ fn decided(message: &Message, tree: &Tree, reader: &mut Reader) {
     }
 }
 
-/// Kind and place of every value and key, in the order of the text.
+/// The kind and span of every value and key, in document order.
 fn spans(json: &Json) -> Vec<(Kind, std::ops::Range<usize>)> {
     let mut spans = Vec::new();
     add_spans(json.root(), &mut spans);

@@ -1,8 +1,9 @@
-//! Documents where readers of JSON are known to part: valid, nearly valid, hostile.
+//! Generates documents on which JSON parsers are known to disagree: valid, nearly valid and
+//! hostile.
 
 use crate::dice::Dice;
 
-/// Numbers of all shapes; the last ones are none of JSON's.
+/// Numbers of all forms. The last ones are not valid JSON.
 const NUMBERS: [&str; 52] = [
     "0",
     "-0",
@@ -58,7 +59,7 @@ const NUMBERS: [&str; 52] = [
     "NaN",
 ];
 
-/// Pieces of strings, whole between the quotes; the last ones are none of JSON's.
+/// Fragments of string contents. The last ones are not valid JSON.
 const PIECES: [&[u8]; 40] = [
     b"a",
     b"b",
@@ -102,7 +103,7 @@ const PIECES: [&[u8]; 40] = [
     b"\xed\xa0\x80",
 ];
 
-/// Keys, written so that some are the same once read and some fold together.
+/// Object keys. Some are equal after unescaping, and some after case folding.
 const KEYS: [&[u8]; 24] = [
     b"a",
     b"b",
@@ -130,12 +131,12 @@ const KEYS: [&[u8]; 24] = [
     b"\\u005f_proto__",
 ];
 
-/// How many of each list above, from its start, are clean.
+/// The number of leading entries in each list above that are acceptable.
 const CLEAN_NUMBERS: usize = 30;
 const CLEAN_PIECES: usize = 34;
 const CLEAN_KEYS: usize = 19;
 
-/// What does not belong where it is put.
+/// Bytes to insert where they are a syntax error.
 const NOISE: [&[u8]; 14] = [
     b",",
     b"\x0b",
@@ -153,7 +154,7 @@ const NOISE: [&[u8]; 14] = [
     b"\"",
 ];
 
-/// The document of a seed. Half of them are meant to be accepted.
+/// Generates the document for a seed. About half are meant to be accepted.
 pub fn document(seed: u64) -> Vec<u8> {
     let mut dice = Dice::new(seed);
     let mut writer = Writer {
@@ -190,7 +191,7 @@ pub fn document(seed: u64) -> Vec<u8> {
 
 struct Writer {
     dice: Dice,
-    /// In a hundred places.
+    /// The chance, in percent, of injecting a fault at each position.
     faults: usize,
     text: Vec<u8>,
 }
@@ -201,7 +202,7 @@ impl Writer {
         self.dice.percent(faults)
     }
 
-    /// One of a list, of its clean ones unless there is a fault here.
+    /// Picks from the first `clean` entries, or from the whole list when injecting a fault.
     fn one_of<'t>(&mut self, list: &[&'t [u8]], clean: usize) -> &'t [u8] {
         let end = if self.fault() { list.len() } else { clean };
         let list = list.get(..end).unwrap_or(list);
@@ -255,7 +256,7 @@ impl Writer {
         let mut left: Vec<&[u8]> = KEYS.into();
         left.truncate(CLEAN_KEYS);
         self.dice.shuffle(&mut left);
-        // Now and then more than the keys that are compared pair by pair.
+        // Occasionally exceed the number of keys that the parser compares pairwise.
         let most = if self.dice.percent(3) { 19 } else { 5 };
         for index in 0..self.dice.below(most) {
             self.text
@@ -277,7 +278,7 @@ impl Writer {
         self.text.push(b'}');
     }
 
-    /// A known one, or digits at random.
+    /// Writes a number from `NUMBERS`, or random digits.
     fn number(&mut self) {
         if self.dice.percent(50) {
             let numbers = NUMBERS.map(str::as_bytes);

@@ -1,9 +1,9 @@
-//! Bytes as a request: headers, an empty line, a body.
+//! Fuzzes request validation. The input is headers, an empty line and a body.
 
 use tollbook_mcp::{Era, Headers, MessageHead, MessageLimits, Reader, Version, check_method};
 
-/// Headers and body that are let in say the same: whoever goes by the headers alone, on the way
-/// here or behind, comes to no other call.
+/// The headers and the body of an accepted request must agree, so that a proxy or server that only
+/// reads the headers sees the same call.
 ///
 /// # Panics
 /// If that does not hold.

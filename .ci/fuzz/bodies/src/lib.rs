@@ -1,6 +1,6 @@
-//! What must hold of any bytes: the bodies of the fuzz targets. Nothing that ships uses it.
+//! The bodies of the fuzz targets: properties that must hold for any input. Not shipped.
 //!
-//! `make fuzz` looks for bytes that break one; plain `cargo test` runs every file that was kept.
+//! `make fuzz` searches for inputs that break a property. `cargo test` runs every saved input.
 
 mod book;
 mod call;
@@ -31,7 +31,7 @@ pub use self::skim::skims_alike;
 pub use self::tools::tools;
 pub use self::tree::{Spelling, Tree};
 
-/// Panics unless what it tries holds of the bytes.
+/// A fuzz target. Panics if its property does not hold for the input.
 pub type Body = fn(&[u8]);
 
 /// The targets by their names.

@@ -1,4 +1,4 @@
-//! A matcher that tries everything, for patterns whose meaning nobody doubts.
+//! A brute-force reference matcher for simple regular expressions.
 
 use std::collections::BTreeSet;
 
@@ -10,17 +10,17 @@ enum Node {
     Choice(Vec<Self>),
     End,
     OneOf(String),
-    /// At least so often, at most so often.
+    /// The node, and its minimum and maximum number of repetitions.
     Repeat(Box<Self>, usize, usize),
     Sequence(Vec<Self>),
     Start,
 }
 
-/// More often than any text here is long.
+/// More repetitions than any tested text has characters.
 const FOREVER: usize = 64;
 
 impl Pattern {
-    /// The pattern, if it is plain.
+    /// Parses the pattern. Returns `None` if it uses unsupported syntax.
     pub(crate) fn plain(text: &str) -> Option<Self> {
         let mut rest = text;
         let node = choice(&mut rest)?;
@@ -35,7 +35,7 @@ impl Pattern {
 }
 
 impl Node {
-    /// Everywhere a match that begins here can end.
+    /// Every position where a match that starts at `at` can end.
     fn ends(&self, text: &[char], at: usize) -> BTreeSet<usize> {
         let only = |holds: bool, end: usize| holds.then_some(end).into_iter().collect();
         let next = text.get(at).copied();
@@ -84,7 +84,7 @@ fn sequence(rest: &mut &str) -> Option<Node> {
     Some(Node::Sequence(nodes))
 }
 
-/// An atom and what is said of how often. Twice in a row is an error of Go's.
+/// Parses an atom and its quantifier. Two quantifiers in a row are an error in Go.
 fn piece(rest: &mut &str) -> Option<Node> {
     let atom = atom(rest)?;
     let (min, max) = match rest.chars().next() {
@@ -94,7 +94,7 @@ fn piece(rest: &mut &str) -> Option<Node> {
         Some(_) | None => return Some(atom),
     };
     *rest = rest.get(1..)?;
-    // Lazy or not is all the same where only a match is asked for.
+    // A lazy quantifier does not affect whether there is a match.
     *rest = rest.strip_prefix('?').unwrap_or(rest);
     let twice = rest.starts_with(['*', '+', '?', '{']);
     (!twice).then(|| Node::Repeat(Box::new(atom), min, max))

@@ -1,19 +1,19 @@
-//! All that one decision says, in a form that can be compared.
+//! A policy decision in a form that can be compared.
 
 use tollbook_policy::json::Value;
 use tollbook_policy::{Charge, Explanation, Policy, Verdict};
 
-/// What a policy says of one call.
+/// A policy's decision on one call.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Allowed, at this charge.
+    /// Allowed, with these charges against limits.
     Allow(Vec<Charge>),
-    /// Denied, and all that the log says of it.
+    /// Denied, with the explanation that the audit log records.
     Deny(Explanation),
 }
 
 impl Outcome {
-    /// Decides one call.
+    /// Evaluates one call.
     pub fn of(policy: &Policy, tool: &str, arguments: Option<Value<'_>>) -> Self {
         match policy.decide(tool, arguments) {
             Verdict::Allow(permit) => Self::Allow(permit.charges().to_vec()),

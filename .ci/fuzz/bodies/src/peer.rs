@@ -1,4 +1,4 @@
-//! Bytes as what another node sends.
+//! Fuzzes the data that a node receives from its peers.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,12 +13,11 @@ use tollbook_state::command::{
 };
 use tollbook_state::{EntryMeta, Payload, State};
 
-/// Bytes of one message in a stream.
 const MESSAGE_BYTES_MAX: usize = 300;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A log with a server, a policy and a grant, and what it has stored.
+/// A state with a server, a policy and a grant, and its stored rows.
 static BEGUN: LazyLock<(State, Rows)> = LazyLock::new(|| {
     let mut begun = (State::new(), Rows::new());
     let place = BatchId {
@@ -32,9 +31,9 @@ static BEGUN: LazyLock<(State, Rows)> = LazyLock::new(|| {
     begun
 });
 
-/// The first byte says as what the others are taken. Of a message: what is read has one spelling.
-/// Of a stream: it reads alike however it is cut. Of a batch, which every node applies: nothing
-/// panics, and the rows that it leaves are the state.
+/// The first byte selects how the rest is interpreted. A message must re-encode to the same bytes.
+/// A stream must parse the same however it is chunked. Applying a batch must not panic, and the
+/// rows that it writes must load as the same state.
 ///
 /// # Panics
 /// If that does not hold.
@@ -54,7 +53,8 @@ pub fn peer(data: &[u8]) {
     }
 }
 
-/// The messages of a stream that comes in chunks, and how many bytes are left or what was refused.
+/// Parses a stream in chunks. Returns the messages, and the number of bytes left over or the size
+/// of the rejected message.
 fn messages(bytes: &[u8], chunk: usize) -> (Vec<Bytes>, usize) {
     let mut reader = FrameReader::default();
     let mut messages = Vec::new();

@@ -1,4 +1,4 @@
-//! Bytes as the text of a policy.
+//! Fuzzes the policy compiler.
 
 use std::sync::LazyLock;
 
@@ -8,11 +8,11 @@ use tollbook_policy::{Finding, Policy, check};
 use crate::outcome::Outcome;
 use crate::tree::{Spelling, Tree};
 
-/// Tools of a policy that are called, besides two that it does not list.
+/// The most tools of a policy to call, in addition to two unlisted ones.
 const TOOLS_MAX: usize = 8;
 const DEPTH: u32 = tollbook_policy::limits::POLICY_DEPTH;
 
-/// Arguments under the names that policies of the corpus ask for.
+/// Arguments with the names that the corpus policies refer to.
 const ARGUMENTS: [&str; 7] = [
     "{}",
     r#"{"a":1,"b":"a","l":[1,"a",{"a":2}],"channel":"general","amount":100.5,"n":3}"#,
@@ -29,8 +29,8 @@ fn arguments(text: &str) -> Json {
     parse(text.to_owned(), &ProfileLimits::CALL).expect("each of them is a document")
 }
 
-/// Loads or is refused, and either way says the same again; a policy that loads decides every
-/// call alike however it is spelt, and names places that are in it.
+/// Loading a policy must be deterministic, whether it succeeds or fails. A valid policy must make
+/// the same decisions in every JSON encoding, and its rule pointers must resolve.
 ///
 /// # Panics
 /// If that does not hold.

@@ -1,21 +1,21 @@
-//! Bytes as a pattern, and after a byte that no text has, as the text to search.
+//! Fuzzes the regex engines. The input is a pattern, a separator byte and the text to search.
 
 use tollbook_policy::goregex::{GoRegex, PatternLimits, SKIP_BYTES_MAX};
 
 use crate::naive;
 
-/// No UTF-8 has it.
+/// This byte never occurs in UTF-8.
 const BETWEEN: u8 = 0xFF;
-/// Longer than what the table of all states searches.
+/// Longer than the texts that the full DFA is used for.
 const LONG: usize = 600;
-/// A state, of all classes of bytes, for each byte that a match may begin with.
+/// The size of one DFA state, with all byte classes, for each byte that can start a match.
 const SKIP_STATES_BYTES_MAX: usize = SKIP_BYTES_MAX * 1_280;
-/// Up to here trying everything is cheap.
+/// Up to these lengths, the brute-force matcher is cheap.
 const NAIVE_TEXT: usize = 24;
 const NAIVE_PATTERN: usize = 32;
 
-/// A pattern is refused at a place in it, or all engines find the same, as does trying everything
-/// where the pattern is plain.
+/// A rejected pattern must have a valid error position. Otherwise all engines must agree with each
+/// other and, for a simple pattern, with the brute-force matcher.
 ///
 /// # Panics
 /// If that does not hold.
@@ -31,7 +31,7 @@ pub fn regex(data: &[u8]) {
         dfa_bytes_max: 0,
         ..PatternLimits::default()
     };
-    // Nothing but what stands in last.
+    // Leaves only the engine of last resort.
     let threads = PatternLimits {
         dfa_bytes_max: 0,
         lazy_steps_max: 0,
@@ -62,7 +62,7 @@ pub fn regex(data: &[u8]) {
         let naive = naive.as_ref().filter(|_| text.len() <= NAIVE_TEXT);
         let mut known = naive.map(|naive| naive.is_match(text));
         for regex in &regexes {
-            // A search may end without an answer; another answer it may not have.
+            // A search may give up, but must not give a different result.
             let found = regex.is_match(text);
             if let (Some(known), Some(found)) = (known, found) {
                 assert_eq!(found, known, "{pattern:?} in {text:?}");
@@ -70,7 +70,7 @@ pub fn regex(data: &[u8]) {
             known = known.or(found);
         }
     }
-    // What was searched before changes no answer.
+    // Earlier searches must not affect the result.
     for regex in &regexes {
         let (short, other) = (regex.is_match(text), regex.is_match(&long));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Bytes as what a server sends: a stream of events, or lines.
+//! Fuzzes the parsing of upstream responses: SSE streams and newline-delimited messages.
 
 use std::str::from_utf8;
 
@@ -10,13 +10,12 @@ use tollbook_policy::ResultReader;
 
 use crate::skim::skims_alike;
 
-/// Bytes of one event.
 const EVENT_BYTES_MAX: usize = 1000;
 
-/// The first byte says how the others come. A stream of events reads alike wherever it is cut, as
-/// the standard's own words have it read, and what passes says the same to readers that end lines
-/// elsewhere. Each message in it, and each line, is what any reader of JSON takes it for, or
-/// rubbish.
+/// The first byte selects the framing and the chunk size. An SSE stream must parse as the standard
+/// specifies, however it is chunked. A forwarded event must mean the same to clients that split
+/// lines differently. Each message must be classified as any JSON parser would read it, or as
+/// invalid.
 ///
 /// # Panics
 /// If that does not hold.
@@ -36,13 +35,13 @@ pub fn server(data: &[u8]) {
         (Ok(whole), Ok(cut)) => {
             assert_eq!(told(&whole), told(&cut));
             assert_eq!(raw(&whole), raw(&cut));
-            // A mark before the first line is taken away.
+            // A leading byte order mark is stripped.
             let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
             assert!(bytes.starts_with(&raw(&whole)) || raw(&whole).is_empty());
             assert_eq!(told(&whole), naive(&raw(&whole)));
             whole.into_iter().for_each(passes);
         }
-        // Given up at one place or the next, but by both.
+        // The two may fail at different points, but both must fail.
         (whole, cut) => assert_eq!(whole.is_ok(), cut.is_ok()),
     }
 }
@@ -67,8 +66,8 @@ fn raw(events: &[Event]) -> Vec<u8> {
     events.iter().flat_map(|event| event.raw.clone()).collect()
 }
 
-/// The data of each event by the standard's words: lines end at CR LF, LF or CR, and an event at
-/// an empty one.
+/// The data of each event, as the SSE standard specifies: a line ends at CR LF, LF or CR, and an
+/// event ends at an empty line.
 fn naive(stream: &[u8]) -> Vec<Vec<u8>> {
     let mut events = Vec::new();
     let mut data: Option<Vec<u8>> = None;
@@ -102,7 +101,7 @@ fn naive(stream: &[u8]) -> Vec<Vec<u8>> {
     events
 }
 
-/// What a client is sent of an event, and what it would be sent of its message alone.
+/// Checks that an event keeps its meaning, both when forwarded and when its message is reframed.
 fn passes(event: Event) {
     let Some(data) = event.data else { return };
     message(&data);
@@ -114,7 +113,7 @@ fn passes(event: Event) {
         return;
     };
     for told in [again, ours] {
-        // Escapes are longer, so that it may be over the limit.
+        // Escaping makes the event longer, so it may now exceed the limit.
         let Ok([only]) = told.as_deref() else {
             continue;
         };
@@ -138,7 +137,7 @@ fn message(bytes: &[u8]) {
         return;
     }
     let text = from_utf8(bytes).expect("a message is text");
-    // Numbers and surrogates deep inside are the client's to read; our reader may refuse them.
+    // The gateway leaves nested numbers and surrogates to the client; `serde_json` may reject them.
     let Ok(json) = serde_json::from_str::<Value>(text) else {
         return;
     };

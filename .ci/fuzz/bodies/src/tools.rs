@@ -1,4 +1,5 @@
-//! Bytes as a server's schema and, on the next line, a value: as arguments, and as a result.
+//! Fuzzes schema validation and response filtering. The input is a schema and, on the next line, a
+//! value that is used both as arguments and as a result.
 
 use std::sync::LazyLock;
 
@@ -15,8 +16,8 @@ const RULES: &str = r#"{ "version": "1", "tools": { "*": { "results": [
   { "find": "regex", "value": "x\\d+", "do": "redact" } ] } } }"#;
 static POLICY: LazyLock<Policy> = LazyLock::new(|| check(RULES).expect("it loads"));
 
-/// How a value is spelt changes neither whether it fits nor what is found in it, and a redacted
-/// message is JSON.
+/// A value's JSON encoding must affect neither schema validation nor the filter's matches. A
+/// redacted message must be valid JSON.
 ///
 /// # Panics
 /// If that does not hold.

@@ -1,4 +1,5 @@
-//! A document as `serde_json` reads it, with the text of every number and every member in place.
+//! A reference JSON tree, parsed by `serde_json`. Preserves number text, field order and
+//! duplicates.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,34 +9,32 @@ use serde_json::value::RawValue;
 
 use tollbook_policy::json::{Kind, Value};
 
-/// A value of a document. Shares no code with the readers that it is held against.
+/// A JSON value. Shares no code with the parsers that it is compared with.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Tree {
-    /// Elements in order.
     Array(Vec<Self>),
-    /// `true` or `false`.
     Bool(bool),
-    /// `null`
     Null,
     /// A number as it is written.
     Number(String),
-    /// Members in order, the same key as often as it is there.
+    /// Fields in order, including duplicate keys.
     Object(Vec<(String, Self)>),
-    /// A string without its escapes.
+    /// An unescaped string.
     Text(String),
 }
 
-/// How to write a document anew, so that nothing but its meaning stays.
+/// How to re-encode a document, preserving only its meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spelling {
-    /// Every character of strings and keys escaped, members backwards, white space everywhere.
+    /// Escape every character of strings and keys, reverse the fields, and add whitespace
+    /// everywhere.
     Odd,
-    /// As little as JSON allows.
+    /// Minimal JSON.
     Plain,
 }
 
 impl Tree {
-    /// Reads a document whose arrays and objects lie at most `depth` inside one another.
+    /// Parses a document that is nested at most `depth` levels deep.
     pub fn read(text: &str, depth: u32) -> Option<Self> {
         let raw: &RawValue = serde_json::from_str(text).ok()?;
         Self::of(raw.get(), depth)
@@ -65,10 +64,10 @@ impl Tree {
         })
     }
 
-    /// A document as our own reader sees it.
+    /// Converts a value from Tollbook's own parser.
     ///
     /// # Panics
-    /// If the reader gives no text where it says that there is one.
+    /// If a value's accessor disagrees with its kind.
     pub fn of_ours(value: Value<'_>) -> Self {
         let text = |value: Value<'_>| value.as_str().expect("a string").into_owned();
         match value.kind() {
@@ -85,7 +84,7 @@ impl Tree {
         }
     }
 
-    /// The member of this name: the last one, as most servers read it.
+    /// The last field with this key, which is the one that most servers use.
     pub fn get(&self, key: &str) -> Option<&Self> {
         let Self::Object(members) = self else {
             return None;
@@ -102,7 +101,7 @@ impl Tree {
         }
     }
 
-    /// Elements of an array; none of anything else.
+    /// The elements of an array. Empty for any other value.
     pub fn elements(&self) -> &[Self] {
         match self {
             Self::Array(elements) => elements,
@@ -110,7 +109,7 @@ impl Tree {
         }
     }
 
-    /// Members of an object; none of anything else.
+    /// The fields of an object. Empty for any other value.
     pub fn members(&self) -> &[(String, Self)] {
         match self {
             Self::Object(members) => members,
@@ -118,7 +117,7 @@ impl Tree {
         }
     }
 
-    /// What an RFC 6901 pointer names.
+    /// Resolves a JSON Pointer (RFC 6901).
     pub fn at(&self, pointer: &str) -> Option<&Self> {
         pointer.split('/').skip(1).try_fold(self, |value, token| {
             let token = token.replace("~1", "/").replace("~0", "~");
@@ -127,7 +126,7 @@ impl Tree {
         })
     }
 
-    /// Whether the strict profile has nothing against it, but for what only size can break.
+    /// Whether the strict profile accepts the value, ignoring size limits.
     pub fn is_unambiguous(&self) -> bool {
         match self {
             Self::Array(elements) => elements.iter().all(Self::is_unambiguous),
@@ -143,7 +142,7 @@ impl Tree {
         }
     }
 
-    /// Writes it anew.
+    /// Serializes the value.
     pub fn write(&self, spelling: Spelling) -> String {
         let mut into = String::new();
         self.write_into(&mut into, spelling);
@@ -202,7 +201,7 @@ fn write_text(text: &str, into: &mut String, odd: bool) {
     into.push('"');
 }
 
-/// Integers in 64 bits; others in binary64, neither infinite nor zero without being it.
+/// Whether an integer fits in 64 bits, or another number in binary64 without overflow or underflow.
 fn every_server_holds(text: &str) -> bool {
     if text.len() > 1_024 {
         return false;
@@ -218,7 +217,7 @@ fn every_server_holds(text: &str) -> bool {
     binary.is_finite() && (binary == 0.0) == is_zero
 }
 
-/// Members of one object, none lost.
+/// The fields of one object, including duplicates.
 struct Members<'d>(Vec<(String, &'d RawValue)>);
 
 impl<'d> Deserialize<'d> for Members<'d> {

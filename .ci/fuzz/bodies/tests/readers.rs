@@ -1,5 +1,5 @@
-//! Generated documents through both of our readers and `serde_json`: what the gate accepts is read
-//! alike at every path, and it accepts all that the profile's words allow.
+//! Runs generated documents through both of our parsers and `serde_json`. All must parse the same
+//! values, and the gateway must accept everything that the strict profile allows.
 
 use tollbook_fuzz::{Tree, call, document};
 use tollbook_policy::json::{ProfileLimits, parse};

@@ -1,11 +1,11 @@
-//! Everything that fuzzing kept, findings and corpora, through the bodies.
+//! Runs the fuzz targets on all saved inputs: the corpora and past findings.
 
 use std::fs;
 use std::path::Path;
 
 use tollbook_fuzz::TARGETS;
 
-/// A corpus is one JSON string a line; a character is the byte of its number.
+/// A corpus has one JSON string per line. Each character encodes the byte with the same value.
 fn corpus(text: &str) -> Vec<Vec<u8>> {
     let bytes = |line: &str| -> Vec<u8> {
         let text: String = serde_json::from_str(line).expect("a JSON string");
