@@ -1,8 +1,8 @@
-//! Calls to decide on.
+//! Request bodies for the benchmarks.
 
 use crate::policy::CALLED;
 
-/// What the judged arguments say.
+/// The values of the arguments that the policy checks.
 #[derive(Clone, Copy, Debug)]
 pub struct Said {
     /// `args.url`
@@ -26,7 +26,7 @@ pub const ALLOWED: Said = Said {
     region: "eu",
 };
 
-/// Calls that one condition each denies.
+/// Calls that each fail one condition.
 pub const DENIED: [Said; 6] = [
     Said {
         url: "https://evil.example/v1/reports",
@@ -54,7 +54,7 @@ pub const DENIED: [Said; 6] = [
     },
 ];
 
-/// A schema of all their arguments, as a server would give it.
+/// A schema for these arguments, as a server would publish it.
 pub const SCHEMA: &str = r#"{ "type": "object", "required": ["url", "method"], "properties": {
   "url": { "type": "string", "maxLength": 2000 }, "method": { "enum": ["GET", "POST"] },
   "body_bytes": { "type": "integer", "minimum": 0 }, "class": { "type": "string" },
@@ -64,16 +64,16 @@ pub const SCHEMA: &str = r#"{ "type": "object", "required": ["url", "method"], "
 /// The smallest body that [`call`] makes.
 pub const BYTES_MIN: usize = 414;
 
-/// Text of an item, with escapes and letters beyond ASCII.
+/// An item's text, with escapes and non-ASCII letters.
 const NOTE: &str = r#"left at the \"Größe\" dock, signed for by the night shift\n"#;
 
-/// A `tools/call` of exactly `bytes` bytes, from [`BYTES_MIN`] on: nested items with escapes and
-/// text beyond ASCII, and a last text that fills it up.
+/// A `tools/call` of exactly `bytes` bytes, at least [`BYTES_MIN`]. It has nested items with
+/// escapes and non-ASCII text, and a final string as padding.
 pub fn call(said: &Said, bytes: usize) -> Vec<u8> {
     with_notes(said, bytes, NOTE)
 }
 
-/// The same with items that have almost no text: more than twice the tokens.
+/// Like [`call`], but the items have almost no text, which more than doubles the token count.
 pub fn dense_call(said: &Said, bytes: usize) -> Vec<u8> {
     with_notes(said, bytes, r#"a \"b\" ü\n"#)
 }

@@ -1,17 +1,16 @@
-//! Bars as SVG: figures that people compare come as a picture too. Curves over time are drawn by
-//! `tollbook::load::chart`.
+//! Draws bar charts as SVG. Time series are drawn by `tollbook::load::chart`.
 
 use std::fmt::Write as _;
 
-/// Pixels that are kept for the labels before the bars.
+/// The width of the label column, in pixels.
 pub const LABELS: u64 = 210;
-/// As [`LABELS`], where a label is a whole phrase.
+/// Like [`LABELS`], for labels that are whole phrases.
 pub const LONG_LABELS: u64 = 220;
 
-/// Pixels of the whole picture's width, and of one row.
+/// The chart's width and a row's height, in pixels.
 const WIDTH: u64 = 760;
 const ROW: u64 = 26;
-/// Pixels that the longest bar may have; its figure stands behind it.
+/// The length of the longest bar, in pixels. Its value is printed after it.
 const LONGEST: u64 = 350;
 
 const OURS: &str = "#1f6f54";
@@ -20,18 +19,18 @@ const OTHERS: &str = "#b8bec6";
 /// One bar.
 #[derive(Clone, Debug)]
 pub struct Bar {
-    /// Before it.
+    /// The text to the left of the bar.
     pub label: String,
-    /// Its length, on the scale of all.
+    /// The bar's length, in the same unit for all bars.
     pub value: u64,
-    /// The figure as it is shown.
+    /// The text to the right of the bar.
     pub shown: String,
-    /// Whether it is Tollbook's, which has a colour of its own.
+    /// Whether the bar is Tollbook's, which is highlighted.
     pub ours: bool,
 }
 
-/// Horizontal bars from one zero, scaled to the longest. `labels`: [`LABELS`] or [`LONG_LABELS`].
-/// The texts must not hold `<` or `&`.
+/// Draws horizontal bars, scaled to the longest. `labels` is [`LABELS`] or [`LONG_LABELS`]. The
+/// texts must not contain `<` or `&`.
 ///
 /// # Panics
 /// Never: writing to a `String` does not fail.

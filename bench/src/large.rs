@@ -1,4 +1,4 @@
-//! A policy of a thousand tools and five thousand conditions against the small one.
+//! Compares a policy of 1,000 tools and 5,000 conditions with the small policy.
 
 use std::fmt::Write as _;
 use std::hint::black_box;
@@ -11,11 +11,11 @@ use crate::measure::{interleaved, thread_ns};
 use crate::policy::{CALLED, called_rules, text};
 use crate::table::ratio;
 
-/// Listed tools, the called one among them.
+/// The number of listed tools, including the called one.
 const TOOLS: usize = 1_000;
 
-/// A thousand tools; each has five conditions, one of them a pattern that no other has, but for
-/// the called tool, which has the rules of the small policy.
+/// The large policy. The called tool has the small policy's rules. Every other tool has five
+/// conditions, including a unique pattern.
 fn large_text() -> String {
     let mut tools = format!(r#""{CALLED}":{}"#, called_rules());
     for index in 1..TOOLS {
@@ -34,7 +34,7 @@ fn large_text() -> String {
     format!(r#"{{"version":"1","tools":{{{tools}}}}}"#)
 }
 
-/// Loads it, decides by it, and prints what that takes.
+/// Prints how long the large policy takes to load and to evaluate a call.
 ///
 /// # Panics
 /// If either policy does not load.

@@ -1,7 +1,7 @@
-//! What a decision costs, ours and others'. Knows no expectation: it measures and prints.
+//! Benchmarks of policy decisions, Tollbook's and others'. They report and enforce no threshold.
 //!
-//! Each [`Way`] takes the raw body of a call and says whether it may pass. Those of one table run
-//! in interleaved rounds, and must agree on every verdict first.
+//! Each [`Way`] takes the raw body of a call and returns whether it is allowed. The implementations
+//! in a table must agree on every decision, and are then timed in interleaved rounds.
 
 #![expect(clippy::print_stdout, reason = "tables are what its programs are for")]
 

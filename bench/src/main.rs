@@ -1,6 +1,6 @@
-//! What a decision costs from the raw body on: ours (strict parse, one reading, compiled policy)
-//! against the plain way (`serde_json::Value` and `regex::Regex`, hand-written checks, nothing
-//! refused). The figures to compare are the ratios.
+//! Measures a decision, starting from the raw body. Compares Tollbook (strict, unambiguous parsing
+//! and a compiled policy) with a baseline (`serde_json::Value`, `regex::Regex` and hand-written
+//! checks, with no strict parsing). Compare the ratios, not the absolute times.
 
 #![expect(clippy::print_stdout, reason = "the table is this program's product")]
 
@@ -12,13 +12,13 @@ use tollbook_bench::body::{ALLOWED, call};
 use tollbook_bench::ways::{Plain, Tollbook};
 use tollbook_bench::{Way, large, table};
 
-/// What was asked for.
+/// The mode that the command line selects.
 enum Mode {
-    /// The tables.
+    /// Print the tables.
     Tables,
-    /// The tables, and a picture in this file.
+    /// Print the tables and write a chart to this file.
     Picture(OsString),
-    /// So many decisions on a body of so many bytes and nothing else, for who counts instructions.
+    /// Only run `times` decisions on a body of `bytes` bytes, for counting instructions.
     Once { bytes: usize, times: u32 },
 }
 

@@ -1,29 +1,27 @@
-//! Interleaved rounds, by the thread's own CPU time: on a machine that others use, the clock on
-//! the wall counts them too.
+//! Times interleaved rounds by thread CPU time, because wall time on a shared machine includes
+//! other processes' work.
 
 use std::fmt;
 use std::hint::black_box;
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Rounds of each way.
+/// Rounds per implementation.
 pub const ROUNDS: usize = 15;
 /// Nanoseconds that one round should take.
 const ROUND_NS: u64 = 20_000_000;
 
-/// Whether a call with this body may pass.
+/// Returns whether the call with this body is allowed.
 pub type Decide<'w> = Box<dyn FnMut(&[u8]) -> bool + 'w>;
 
-/// One way to decide.
+/// An implementation of the decision to measure.
 pub struct Way<'w> {
-    /// As tables show it.
+    /// The name in tables.
     pub name: &'static str,
-    /// How it decides.
     pub allows: Decide<'w>,
 }
 
 impl<'w> Way<'w> {
-    /// This way by this name.
     pub fn new(name: &'static str, allows: impl FnMut(&[u8]) -> bool + 'w) -> Self {
         Self {
             name,
@@ -38,12 +36,12 @@ impl fmt::Debug for Way<'_> {
     }
 }
 
-/// CPU nanoseconds that the thread has had.
+/// The current thread's CPU time, in nanoseconds.
 pub fn thread_ns() -> u64 {
     nanoseconds(ClockId::ThreadCPUTime)
 }
 
-/// Nanoseconds by the clock on the wall: for what several threads do together.
+/// Monotonic wall time in nanoseconds, for measuring multi-threaded work.
 pub fn wall_ns() -> u64 {
     nanoseconds(ClockId::Monotonic)
 }
@@ -54,7 +52,7 @@ fn nanoseconds(clock: ClockId) -> u64 {
     seconds * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or_default()
 }
 
-/// CPU nanoseconds of `work`, `times` times.
+/// The CPU nanoseconds to run `work` `times` times.
 fn time(times: u64, mut work: impl FnMut()) -> u64 {
     let start = thread_ns();
     for _ in 0..times {
@@ -63,7 +61,7 @@ fn time(times: u64, mut work: impl FnMut()) -> u64 {
     thread_ns() - start
 }
 
-/// CPU nanoseconds of each work once: the median of interleaved rounds.
+/// The CPU nanoseconds per run of each closure: the median of interleaved rounds.
 pub fn interleaved(works: &mut [&mut dyn FnMut()]) -> Vec<u64> {
     let times: Vec<u64> = works
         .iter_mut()
@@ -85,7 +83,7 @@ pub fn interleaved(works: &mut [&mut dyn FnMut()]) -> Vec<u64> {
         .collect()
 }
 
-/// CPU nanoseconds that each way takes for one decision on `body`.
+/// The CPU nanoseconds that each implementation takes for one decision on `body`.
 pub fn decisions(ways: &mut [Way<'_>], body: &[u8]) -> Vec<u64> {
     let mut works: Vec<_> = ways
         .iter_mut()

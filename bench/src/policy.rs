@@ -16,14 +16,14 @@ pub const OTHERS: [&str; 11] = [
     "mail.send",
     "payment.create",
 ];
-/// What the called tool asks of `args.url`.
+/// The pattern that `args.url` must match.
 pub const ALLOWED: &str = r"^https://(docs\.acme\.com|api\.acme\.com|github\.com/acme/)";
-/// What must not be in `args.url`.
+/// The pattern that `args.url` must not match.
 pub const EXFILTRATION: &str = r"(pastebin\.com|requestbin|hookbin|webhook\.site|ngrok\.io)";
-/// The most that `args.body_bytes` may say.
+/// The maximum of `args.body_bytes`.
 pub const BODY_BYTES_MAX: u64 = 1_048_576;
 
-/// The rules of the called tool: two patterns, `in`, `not_in`, `lte` and an `eq` below a key.
+/// The rules of the called tool: two patterns, `in`, `not_in`, `lte` and an `eq` on a nested key.
 pub fn called_rules() -> String {
     let (allowed, exfiltration) = (
         ALLOWED.replace('\\', r"\\"),

@@ -1,16 +1,16 @@
-//! The comparison as a table and as a picture.
+//! Formats the comparison as a table and as a chart.
 
 use crate::body::{ALLOWED, BYTES_MIN, DENIED, Said, call, dense_call};
 use crate::chart::{Bar, LONG_LABELS, svg};
 use crate::measure::{ROUNDS, Way, decisions};
 
-/// Bytes of the bodies that are decided on.
+/// The sizes of the request bodies, in bytes.
 pub const SIZES: [usize; 3] = [BYTES_MIN, 4 << 10, 64 << 10];
 
-/// Makes a body of so many bytes.
+/// Builds a body of the given size.
 type Make = fn(&Said, usize) -> Vec<u8>;
 
-/// All bodies that are decided on, by what tables call them.
+/// The request bodies to measure: label, builder and size.
 const BODIES: [(&str, Make, usize); 4] = {
     let [small, medium, large] = SIZES;
     [
@@ -21,17 +21,17 @@ const BODIES: [(&str, Make, usize); 4] = {
     ]
 };
 
-/// What each way takes for one body.
+/// Each implementation's time for one body.
 #[derive(Debug)]
 pub struct Row {
     body: &'static str,
     bytes: usize,
-    /// In the order of the ways.
+    /// In the same order as the implementations.
     ns: Vec<u64>,
 }
 
-/// Lets all ways decide the same calls and stops where they differ; then measures, and prints.
-/// The ratios are to the first way.
+/// Checks that all implementations agree, then measures them and prints the table. Ratios are
+/// relative to the first implementation.
 pub fn print(ways: &mut [Way<'_>]) -> Vec<Row> {
     agree(ways);
     println!(
@@ -62,7 +62,7 @@ pub fn print(ways: &mut [Way<'_>]) -> Vec<Row> {
         .collect()
 }
 
-/// Every way gives every call the verdict that the policy means.
+/// Asserts that every implementation makes the expected decision on every call.
 fn agree(ways: &mut [Way<'_>]) {
     for way in ways {
         let name = way.name;
@@ -77,13 +77,13 @@ fn agree(ways: &mut [Way<'_>]) {
     }
 }
 
-/// `many` over `one` with a digit after the point.
+/// Formats `many / one` with one decimal place.
 pub fn ratio(many: u64, one: u64) -> String {
     let tenths = (many * 10 + one / 2) / one.max(1);
     format!("{}.{}x", tenths / 10, tenths % 10)
 }
 
-/// Per byte of the call, so that small and large ones stand on one scale.
+/// Charts the time per byte, so that small and large calls share one scale.
 pub fn picture(ways: &[Way<'_>], rows: &[Row]) -> String {
     let bars = rows.iter().flat_map(|row| {
         ways.iter()

@@ -1,4 +1,4 @@
-//! Ours, and the one that one would write in an afternoon.
+//! The implementations to compare: Tollbook's, and a simple hand-written baseline.
 
 use std::mem;
 
@@ -10,17 +10,17 @@ use tollbook_policy::{Policy, Verdict};
 
 use crate::policy::{self, ALLOWED, BODY_BYTES_MAX, CALLED, EXFILTRATION};
 
-/// Strict parse, one reading, compiled policy: what the gate does with a body.
+/// Strict, unambiguous parsing and a compiled policy, as in the gateway.
 #[derive(Debug)]
 pub struct Tollbook {
     reader: Reader,
     policy: Policy,
-    /// Of the body before, for the next.
+    /// The previous body's buffer, for reuse.
     memory: Vec<u8>,
 }
 
 impl Tollbook {
-    /// By this policy.
+    /// Compiles `policy`.
     ///
     /// # Panics
     /// If it does not load.
@@ -32,7 +32,7 @@ impl Tollbook {
         }
     }
 
-    /// Whether the call may pass. The copy of the body stands for its arrival.
+    /// Whether the call is allowed. Copying the body simulates receiving it.
     pub fn allows(&mut self, body: &[u8]) -> bool {
         let mut arrived = mem::take(&mut self.memory);
         arrived.clear();
@@ -55,7 +55,8 @@ impl Default for Tollbook {
     }
 }
 
-/// `serde_json::Value` and `regex::Regex`, hand-written checks of the one tool, nothing refused.
+/// The baseline: `serde_json::Value`, `regex::Regex` and hand-written checks, with no strict
+/// parsing.
 #[derive(Debug)]
 pub struct Plain {
     allowed: Regex,
@@ -73,7 +74,7 @@ impl Default for Plain {
 }
 
 impl Plain {
-    /// Whether the call may pass.
+    /// Whether the call is allowed.
     #[expect(
         clippy::indexing_slicing,
         reason = "`serde_json` answers null where nothing is"

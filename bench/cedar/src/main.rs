@@ -1,12 +1,12 @@
-//! The whole comparison: ours, the plain way, and Cedar, straightforward and at its best.
+//! Compares Tollbook's decision time with a hand-written baseline and with Cedar.
 //!
-//! Cedar judges the same call by 24 policies of the same meaning, with `like` where ours has
-//! patterns, since it has no regular expressions. *Straightforward*: the body through `serde_json`,
-//! all arguments into a context, all policies asked. *Best*: our own reader, only the arguments
-//! that policies name, only the policies of the tool that is called.
+//! Cedar evaluates the same call against 24 equivalent policies, which use `like` because Cedar has
+//! no regular expressions. *Straightforward*: `serde_json` parses the body, all arguments go into
+//! the context, and all policies are evaluated. *Best*: Tollbook's parser, only the arguments that
+//! the policies use, and only the called tool's policies.
 //!
-//! Cedar needs `serde_json` with `preserve_order`, which makes the plain way slower than it is by
-//! itself: its ratio is the one that `decision` prints.
+//! Cedar needs `serde_json` with `preserve_order`, which slows down the baseline. For the
+//! baseline's true ratio, run `decision`.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -21,7 +21,7 @@ use tollbook_bench::{Way, large, table};
 use tollbook_mcp::{MessageLimits, Reader};
 use tollbook_policy::json::Value;
 
-/// The policies of the called tool: what it may, and what it may not.
+/// The `permit` and `forbid` policies of the called tool.
 fn called_policies() -> String {
     let action = format!(r#"action == Action::"{CALLED}""#);
     format!(
@@ -43,7 +43,7 @@ fn called_policies() -> String {
     )
 }
 
-/// All 24: those of the called tool, of two hidden tools, and of the other listed ones.
+/// All 24 policies: for the called tool, two hidden tools and the other listed tools.
 fn all_policies() -> String {
     let mut text = called_policies();
     for hidden in ["delete_channel", "archive_channel"] {
@@ -64,7 +64,7 @@ fn all_policies() -> String {
     text
 }
 
-/// Cedar with some policies, and what of a request is the same for every call.
+/// A Cedar authorizer with its policies and the parts of a request that never change.
 struct Cedar {
     authorizer: Authorizer,
     policies: PolicySet,
@@ -119,7 +119,7 @@ fn straightforward(cedar: &Cedar, body: &[u8]) -> bool {
     cedar.allows(tool, context)
 }
 
-/// What the policies name of the arguments.
+/// Builds a context from only the arguments that the policies use.
 fn named(arguments: Value<'_>) -> Option<Context> {
     let text = |value: Value<'_>| {
         let text = value.as_str()?.into_owned();

@@ -1,5 +1,5 @@
-//! Counts what one decision allocates once the reader is warm: nothing, for a call that is
-//! allowed, is what is promised. A program of its own, so that counting slows nobody's figures.
+//! Counts the allocations of a decision after warm-up. An allowed call must allocate nothing. This
+//! is a separate binary so that the counting allocator does not slow other benchmarks.
 
 #![expect(clippy::print_stdout, reason = "the count is this program's product")]
 
@@ -17,7 +17,7 @@ use tollbook_policy::Schema;
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Decisions that are counted together, after as many that warm up.
+/// The number of decisions counted, after the same number for warm-up.
 const TIMES: usize = 100;
 
 fn count(mut allows: impl FnMut() -> bool) -> usize {

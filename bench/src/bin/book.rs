@@ -1,6 +1,5 @@
-//! What the audit log costs to write and to verify, beside `openssl dgst -sha256` and `b3sum` of
-//! the same bytes in one run. By CPU time, since others use the machine too; what two threads do,
-//! by the clock on the wall.
+//! Measures writing and verifying the audit log, compared with `openssl dgst -sha256` and `b3sum`
+//! on the same bytes. Uses CPU time because the machine is shared, and wall time for two threads.
 
 #![expect(clippy::print_stdout, reason = "the table is this program's product")]
 
@@ -25,21 +24,21 @@ use tollbook_bench::measure::{thread_ns, wall_ns};
 
 const ORIGIN: &str = "bench.example/tollbook/00000000-0000-0000-0000-000000000000";
 const USAGE: &str = "usage: book [RECORDS] [--svg FILE], or book --make DIR RECORDS";
-/// Of an entry of Raft.
+/// Records per Raft entry.
 const RECORDS_EACH: u64 = 64;
 const GRANT: &str = "Gr4nt0000001";
 const SERVER: &str = "018f3a1e-0000-7000-8000-000000000001";
-/// Proofs that are timed.
+/// The number of proofs to time.
 const PROOFS: u64 = 1_000;
-/// Rounds of each reading of the log; the best counts, since others use the machine too.
+/// Rounds per measurement. The best one counts, because the machine is shared.
 const ROUNDS: usize = 3;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let done = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        // A process of its own, so that its memory is counted alone.
+        // Runs in a separate process, so that its memory is measured alone.
         ["--memory", dir] => verify_alone(Path::new(dir)),
-        // For whoever wants a long log to read.
+        // Only generates a large audit log, for use elsewhere.
         ["--make", dir, records] => records
             .parse()
             .map_err(Into::into)
@@ -78,7 +77,7 @@ fn make(dir: &Path, records: u64) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A log on disk, made for this.
+/// An audit log on disk, generated for the benchmark.
 struct Log {
     dir: PathBuf,
     records: u64,
@@ -87,7 +86,7 @@ struct Log {
 }
 
 impl Log {
-    /// A log of so many records.
+    /// Generates an audit log with at least `records` records.
     fn make(dir: &Path, records: u64) -> Result<Self, Box<dyn Error>> {
         fs::create_dir_all(dir.join(SEGMENTS))?;
         fs::create_dir_all(dir.join(CHECKPOINTS))?;
@@ -141,7 +140,7 @@ impl Log {
         })
     }
 
-    /// The table; what of it can be compared comes back.
+    /// Prints the table and returns the bars for the chart.
     fn print(&self) -> Result<Vec<Bar>, Box<dyn Error>> {
         let mean = self.bytes / self.records;
         println!(
@@ -223,7 +222,7 @@ impl Log {
         Ok(best)
     }
 
-    /// CPU time of another program that reads all segments.
+    /// The CPU time that an external command takes to read all segments.
     fn other(&self, program: &str, arguments: &[&str]) -> Result<u64, Box<dyn Error>> {
         let segments = dir::segments(&self.dir)?.into_iter().map(segment_name);
         let files = segments.map(|name| self.dir.join(SEGMENTS).join(name));
@@ -258,7 +257,7 @@ impl Log {
         self.row("tiles of all records", thread_ns() - began);
         let mut times = Vec::new();
         for number in 0..PROOFS {
-            // Spread over the log, in no order.
+            // A pseudo-random index.
             let index = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % self.records;
             let began = wall_ns();
             dir::prove(&self.dir, &RecordToProve::Index(index))?;
@@ -282,8 +281,8 @@ fn ratio(other: u64, ours: u64) -> f64 {
     other as f64 / ours as f64
 }
 
-/// CPU nanoseconds of the programs that were run and waited for, in steps of 10 ms: `cutime` and
-/// `cstime` of proc(5).
+/// CPU nanoseconds of the child processes that were waited for, at a resolution of 10 ms: `cutime`
+/// and `cstime` in proc(5).
 fn children_ns() -> Result<u64, Box<dyn Error>> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     let (_, fields) = stat.rsplit_once(')').ok_or("no field")?;
@@ -306,10 +305,10 @@ fn verify_alone(dir: &Path) -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// The file that frames go to, and the segment that it is.
+/// The open segment: the index of its first record, and its file.
 type Open = Option<(u64, BufWriter<File>)>;
 
-/// A checkpoint of all so far. Bytes of its frame.
+/// Signs a checkpoint of the whole log. Returns the size of the seal's frame.
 fn sign(
     dir: &Path,
     open: &mut Open,
@@ -357,7 +356,7 @@ fn encoded(entry: &FrameOrigin, call: Option<&str>, record: &Record<'_>) -> Vec<
     out
 }
 
-/// Puts in force what the calls are decided under.
+/// An admin record that creates the server or grant that the calls refer to.
 fn published(entry: &FrameOrigin, action: &str, target: &str) -> Vec<u8> {
     let admin = AdminRecord {
         actor: "init",
@@ -372,7 +371,7 @@ fn published(entry: &FrameOrigin, action: &str, target: &str) -> Vec<u8> {
     encoded(entry, None, &Record::Admin(admin))
 }
 
-/// Half a kilobyte, as an intent mostly has.
+/// A denied intent of about 500 bytes, which is a typical size.
 fn denied(entry: &FrameOrigin, gs: u64) -> Vec<u8> {
     let call = format!("019a5d2c-0000-7000-8000-{gs:012x}");
     let intent = IntentRecord {

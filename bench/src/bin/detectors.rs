@@ -1,8 +1,8 @@
-//! Runs every detector over files and prints each match, so that somebody can read them.
+//! Runs every detector over files and prints each match for review.
 //!
 //! `find DIR -type f | detectors > matches.tsv` reads the paths from standard input. Each match is
-//! a line with the detector, the file, the match and what stands before it. The totals go to
-//! standard error. Files that are not UTF-8 text, or are over 1 MiB, are left out.
+//! a line with the detector, the file, the match and the text before it. The totals go to standard
+//! error. Files that are not UTF-8 text, or are over 1 MiB, are left out.
 
 #![expect(clippy::print_stderr, reason = "the totals are this program's product")]
 

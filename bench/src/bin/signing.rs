@@ -1,4 +1,4 @@
-//! What a signed assertion costs, beside the bare signature that it contains.
+//! Measures a signed assertion, compared with the bare signature that it contains.
 #![expect(clippy::print_stdout, reason = "a benchmark prints its result")]
 
 use std::error::Error;

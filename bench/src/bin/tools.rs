@@ -1,4 +1,4 @@
-//! What tool control costs: a check by a schema, and the inspection of a result.
+//! Measures schema validation and response filtering.
 
 #![expect(
     clippy::print_stdout,
@@ -21,7 +21,7 @@ use tollbook_policy::{Delivery, Schema};
 const POLICY: &str = r#"{ "version": "1", "tools": { "*": { "results": [
   { "find": "hidden", "do": "redact" }, { "find": "secrets", "do": "redact" },
   { "find": "urls", "do": "redact" }, { "find": "emails", "do": "redact" } ] } } }"#;
-/// The same finds as patterns, each with its replacement.
+/// Regular expressions equivalent to the filters in `POLICY`, each with its replacement.
 const PATTERNS: [(&str, &str); 4] = [
     (
         r"(?x)[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200b\u202a-\u202e\u2060-\u2064\u2066-\u206f
@@ -89,7 +89,7 @@ fn results(what: &str, piece: &str) -> Result<(), Box<dyn Error>> {
     let message = json!({ "jsonrpc": "2.0", "id": 1, "result": result }).to_string();
     let ours = || inspection.examine(black_box(message.as_bytes())).delivery;
     let theirs = || {
-        // Both begin with bytes, as they come from a server.
+        // Both start from raw bytes, as received from a server.
         let mut value: Value =
             serde_json::from_slice(black_box(message.as_bytes())).unwrap_or_default();
         if redact(&mut value, &patterns) {

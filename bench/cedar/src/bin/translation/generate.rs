@@ -6,7 +6,7 @@ pub const TOOLS: [&str; 3] = ["a", "b", "c"];
 const STRINGS: [&str; 8] = ["a", "b", "ab", "", "a*", "b\n", "\"é\\", "a.b"];
 const LONGS: [i64; 6] = [-5, -1, 0, 1, 5, 100];
 const DECIMALS: [f64; 5] = [-1.5, 0.0, 0.0001, 1.5, 100.0];
-/// What a call adds to a bound, so that it lands on each side of it and between two steps.
+/// Offsets from a bound, so that arguments land on both sides of it and between Cedar's decimals.
 const STEPS: [f64; 7] = [0.0, 0.00001, -0.00001, 0.0001, -0.0001, 1.0, -1.0];
 const PATTERNS: [&str; 9] = [
     "^a$", "a", "^a", "b$", "^(a|ab)$", r"a\*", "^[ab]+$", "a.b", "^$",

@@ -1,7 +1,7 @@
 //! Checks `policy export --cedar` and `policy import --cedar` against the `cedar-policy` crate: on
 //! random policies and calls, the copy never allows what the original denies.
 //!
-//! Usage: `translation [PAIRS] [SEED]`. Half of the pairs of a policy and a call go each way.
+//! Usage: `translation [PAIRS] [SEED]`. Half of the policy and call pairs test each direction.
 
 mod generate;
 
