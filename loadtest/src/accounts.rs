@@ -1,4 +1,4 @@
-//! After a load run, callers, book and server must tell the same.
+//! Checks after a load run that the clients, the audit log and the server agree.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -10,7 +10,8 @@ use tollbook_audit::dir::Records;
 
 use crate::drive::Answers;
 
-/// Says what they agree on, or where they differ. `arrived`: denied calls that the server has seen.
+/// Returns a summary, as an error if they disagree. `arrived` is the number of denied calls that
+/// reached the server.
 pub(crate) fn check(node: &Path, answers: &Answers, arrived: u64) -> Result<String, String> {
     let (mut open, mut ended, mut denials) = (HashSet::new(), 0, 0);
     for record in Records::open(node, 0).map_err(|error| error.to_string())? {

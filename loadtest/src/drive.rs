@@ -1,4 +1,4 @@
-//! A closed loop over plain sockets: one thread a connection, one call on its way each.
+//! A load generator on plain sockets, with one thread and one in-flight call per connection.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -14,16 +14,16 @@ const NOTE: &str = "the customer returned the goods within the agreed time and a
                     back on the card that was charged; see the ticket for the whole story and its \
                     attachments";
 
-/// Where a connection's calls go, and the call: the same each time, so that it is made once.
+/// An address and the request to send there. The request never changes, so it is built once.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     pub(crate) address: String,
     request: Vec<u8>,
-    /// Set where a gate's book is held against what its callers were told.
+    /// Set if the gateway's audit log will be compared with the responses that clients received.
     pub(crate) answers: Option<Arc<Answers>>,
 }
 
-/// How many calls a gate has answered.
+/// The number of calls that a gateway has allowed and denied.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
     pub(crate) allowed: AtomicU64,
@@ -32,11 +32,11 @@ pub(crate) struct Answers {
 
 /// A tool of the sample server that no policy of a load run allows.
 pub(crate) const DENIED_TOOL: &str = "list_charges";
-/// Between two calls of it during a run; well within a grant's budget of refusals.
+/// The interval between denied calls. Well within a grant's budget of rejected requests.
 const DENIED_EVERY: Duration = Duration::from_millis(100);
 
 impl Target {
-    /// The sample server's tool, with or without a gate in front that wants a token.
+    /// A call of the sample server's tool, sent directly or through a gateway with `token`.
     pub(crate) fn new(address: &str, path: &str, token: Option<&str>) -> Self {
         let headers = "Mcp-Method: tools/call\r\nMcp-Name: create_refund\r\n";
         let meta = concat!(
@@ -53,7 +53,7 @@ impl Target {
         }
     }
 
-    /// The same call with a note of so many bytes in it.
+    /// The same call, with its note padded so that the body has `bytes` bytes.
     pub(crate) fn with_body(&self, bytes: usize) -> Self {
         let request = String::from_utf8_lossy(&self.request);
         let (head, body) = request.split_once("\r\n\r\n").unwrap_or_default();
@@ -69,7 +69,8 @@ impl Target {
         }
     }
 
-    /// The same call of the tool that is denied, if this is a gate. A blank keeps its length.
+    /// The same call for the denied tool, if the target is a gateway. A space keeps the length
+    /// equal.
     fn denied(&self) -> Option<Self> {
         self.answers.as_ref()?;
         let request = String::from_utf8_lossy(&self.request)
@@ -90,7 +91,7 @@ fn call(tool: &str, meta: &str) -> String {
     format!(r#"{call}{{"name":"{tool}","arguments":{arguments}{meta}}}}}"#)
 }
 
-/// A message to an MCP endpoint.
+/// Builds an HTTP request to an MCP endpoint.
 pub(crate) fn request(
     address: &str,
     path: &str,
@@ -109,7 +110,7 @@ pub(crate) fn request(
     .into_bytes()
 }
 
-/// What one turn came to.
+/// The results of one measurement.
 #[derive(Debug)]
 pub(crate) struct Figures {
     pub(crate) calls: u64,
@@ -159,7 +160,7 @@ impl Figures {
     }
 }
 
-/// Calls on `connections` connections for `time`; each has one of the targets.
+/// Runs a closed loop on `connections` connections for `time`. Targets are assigned round-robin.
 #[expect(
     clippy::disallowed_methods,
     reason = "a load generator reads the clock"
@@ -172,7 +173,8 @@ pub(crate) fn closed_loop(targets: &[Target], connections: usize, time: Duration
             scope.spawn(move || {
                 let mut line = None;
                 while begin.elapsed() + DENIED_EVERY < time {
-                    // It is counted, and the count is held against book and server.
+                    // The call is counted, and the count is later compared with the audit log and
+                    // the server.
                     drop(one_call(&mut line, &denied));
                     std::thread::sleep(DENIED_EVERY);
                 }
@@ -199,9 +201,9 @@ pub(crate) fn closed_loop(targets: &[Target], connections: usize, time: Duration
     total
 }
 
-/// A closed loop whose connections stay while they call one target after the other, each for
-/// `turn`. All targets have one address. How many calls began in each turn after its first
-/// `settled_after`, in which calls of the turn before are still on their way.
+/// Runs a closed loop that calls each target for `turn`, on the same connections. All targets must
+/// share an address. Returns the number of calls started in each turn, ignoring its first
+/// `settled_after`, when calls of the previous turn are still in flight.
 #[expect(
     clippy::disallowed_methods,
     reason = "a load generator reads the clock"
@@ -234,8 +236,8 @@ pub(crate) fn in_turns(
     Ok(calls.into_iter().map(AtomicU64::into_inner).collect())
 }
 
-/// Calls that are due one `every` so long, whatever becomes of the ones before, on as many
-/// connections. A call's time runs from when it was due.
+/// Runs an open loop on `connections` connections: a call is due at each interval `every`,
+/// regardless of earlier calls. Latency is measured from the due time.
 #[expect(
     clippy::disallowed_methods,
     reason = "a load generator reads the clock"

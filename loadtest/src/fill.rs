@@ -1,4 +1,4 @@
-//! A long book for a node that is stopped, made by its own state and storage without any server.
+//! Generates a large audit log for a stopped node, using its state machine and storage directly.
 
 use std::path::PathBuf;
 use std::sync::Arc;

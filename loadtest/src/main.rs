@@ -1,8 +1,8 @@
 //! Load and failure tests of real nodes. `loadtest/gateways` compares them with other gateways.
-//! `loadtest chaos` runs three gates as one cluster under faults, `loadtest credentials` while
-//! their credentials and keys change, `loadtest upgrade` while their program does. `loadtest speed`
-//! measures them, `loadtest join` what they feel of a new member. `loadtest year` starts one on
-//! what a busy year leaves behind.
+//! `loadtest chaos` runs a three-node cluster under faults, `loadtest credentials` under credential
+//! and key changes, and `loadtest upgrade` through a rolling upgrade. `loadtest speed` measures the
+//! cluster, and `loadtest join` the impact of a new member. `loadtest year` starts a node on the
+//! data of a busy year.
 
 #![expect(clippy::print_stdout, reason = "the table is this program's product")]
 

@@ -1,4 +1,4 @@
-//! The processes that are driven: the sample server and a gate, each alone.
+//! The processes under load: the sample server and a single gateway node.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 use crate::accounts;
 use crate::drive::{Answers, DENIED_TOOL, Target};
 
-/// Allows what is called, with a rule to judge and a counter to charge.
+/// Allows the load's calls, after evaluating one rule and charging one counter.
 pub(crate) const POLICY: &str = r#"{
   "version": "1",
   "default": "deny",
@@ -26,12 +26,12 @@ pub(crate) const POLICY: &str = r#"{
   }
 }"#;
 
-/// A peer that did not do its part.
+/// A failure of the load test or of one of its processes.
 #[derive(Debug)]
 pub(crate) struct PeerError(String);
 
 impl PeerError {
-    /// What another error says.
+    /// Wraps another error's message.
     pub(crate) fn of(error: impl std::fmt::Display) -> Self {
         Self(error.to_string())
     }
@@ -90,7 +90,7 @@ impl Upstream {
         })
     }
 
-    /// How many calls of this tool have reached it.
+    /// How many calls of `tool` have reached the server.
     fn calls(&self, tool: &str) -> Result<u64, PeerError> {
         let stdin = self.child.stdin.as_ref();
         let mut stdin = stdin.ok_or_else(|| PeerError("no stdin".into()))?;
@@ -103,7 +103,7 @@ impl Upstream {
 
 impl Drop for Upstream {
     fn drop(&mut self) {
-        // Nothing hangs on it: the process holds no data.
+        // Errors do not matter, since the process holds no data.
         drop(self.child.kill());
         drop(self.child.wait());
     }
@@ -114,7 +114,7 @@ impl Gate {
         Self::start_in(TempDir::new()?, &program()?, upstream)
     }
 
-    /// Of this program, with its directory in `dir`.
+    /// Starts the given binary, with its data directory inside `dir`.
     pub(crate) fn start_in(
         dir: TempDir,
         program: &Path,
@@ -123,7 +123,7 @@ impl Gate {
         Self::start_with(dir, program, upstream, &[])
     }
 
-    /// The same with settings, as variables.
+    /// Like `start_in`, with settings passed as environment variables.
     pub(crate) fn start_with(
         dir: TempDir,
         program: &Path,
@@ -158,7 +158,7 @@ impl Gate {
                 return Err(PeerError("tollbook serve ended before it was ready".into()));
             }
         }
-        // Read on, so that the node never waits for us to read its log.
+        // Keep draining stderr, so that the node never blocks on its process log.
         std::thread::spawn(move || stderr.read_to_end(&mut Vec::new()));
         let url = format!("http://{}/mcp", upstream.address);
         tollbook(&["server", "add", "sample", "--url", &url, "--dir", &at])?;
@@ -172,18 +172,18 @@ impl Gate {
         })
     }
 
-    /// What a command prints that asks this node.
+    /// Runs a command against this node and returns its stdout.
     pub(crate) fn command(&self, words: &[&str]) -> Result<String, PeerError> {
         let node = self.dir.path().join("node");
         tollbook(&[words, &["--dir", &node.to_string_lossy()]].concat())
     }
 
-    /// Puts another policy in force.
+    /// Replaces the policy.
     pub(crate) fn apply(&self, policy: &str) -> Result<(), PeerError> {
         apply(self.dir.path(), "refunds", policy)
     }
 
-    /// Calls by another grant, under a policy of its own.
+    /// Creates another grant with its own policy, and returns a target for it.
     pub(crate) fn target_under(&self, name: &str, policy: &str) -> Result<Target, PeerError> {
         let (_, token) = grant(self.dir.path(), (name, name), policy)?;
         Ok(self.target_with(&token))
@@ -208,8 +208,8 @@ impl Gate {
         self.child.id()
     }
 
-    /// Stops the node in good order, verifies its book, and holds that against what callers were
-    /// told and what the server has seen. Figures of a gate that fails here are worth nothing.
+    /// Stops the node gracefully, verifies its audit log, and compares the log with what the
+    /// clients and the server saw. If this fails, the measurements are invalid.
     pub(crate) fn stop_and_verify(mut self, upstream: &Upstream) -> Result<(), PeerError> {
         let pid = self.child.id().to_string();
         let stopped = Command::new("kill").args(["-TERM", &pid]).status()?;
@@ -227,13 +227,14 @@ impl Gate {
 
 impl Drop for Gate {
     fn drop(&mut self) {
-        // Already gone after `stop_and_verify`; else a run was given up.
+        // The process has already exited after `stop_and_verify`, unless the run was aborted.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-/// Applies a policy and makes a grant under it, each of its name. The grant's endpoint and token.
+/// Applies a policy and creates a grant for it. `names` is (grant, policy). Returns the grant's
+/// endpoint and token.
 fn grant(home: &Path, names: (&str, &str), policy: &str) -> Result<(String, String), PeerError> {
     apply(home, names.1, policy)?;
     let node = home.join("node").to_string_lossy().into_owned();
@@ -249,7 +250,7 @@ fn grant(home: &Path, names: (&str, &str), policy: &str) -> Result<(String, Stri
     Ok((text("endpoint"), text("token")))
 }
 
-/// To the node of this home.
+/// Applies a policy to the node in `home`.
 fn apply(home: &Path, name: &str, policy: &str) -> Result<(), PeerError> {
     let (file, node) = (home.join("policy.json"), home.join("node"));
     #[expect(
@@ -279,7 +280,7 @@ pub(crate) fn serve_upstream() -> Result<(), PeerError> {
     })
 }
 
-/// The program that was built beside this one.
+/// The `tollbook` binary next to this executable.
 pub(crate) fn program() -> Result<PathBuf, PeerError> {
     let beside = std::env::current_exe()?.with_file_name("tollbook");
     if beside.exists() {
@@ -292,15 +293,15 @@ pub(crate) fn program() -> Result<PathBuf, PeerError> {
     }
 }
 
-/// The core of whoever is measured, once it has one alone.
+/// The core that is reserved for the measured process, if any.
 static MEASURED_ON: OnceLock<usize> = OnceLock::new();
 
-/// From here on programs that are measured are started on this core.
+/// Pins measured processes that start from now on to `core`.
 pub(crate) fn measure_on(core: usize) {
     MEASURED_ON.get_or_init(|| core);
 }
 
-/// Starts a program that is measured.
+/// A command for a measured process, pinned to the reserved core if there is one.
 pub(crate) fn measured(program: &Path) -> Command {
     let Some(core) = MEASURED_ON.get() else {
         return Command::new(program);
@@ -310,7 +311,7 @@ pub(crate) fn measured(program: &Path) -> Command {
     command
 }
 
-/// A program to measure beside: where `.ci/unpack` puts it, else the system's.
+/// Finds an executable to compare with: where `.ci/unpack` puts it, or else in `PATH`.
 pub(crate) fn unpacked(program: &str) -> Option<PathBuf> {
     let exe = std::env::current_exe().ok()?;
     let cache = exe.ancestors().nth(3).map(|cache| cache.join(program));
@@ -323,7 +324,7 @@ pub(crate) fn unpacked(program: &str) -> Option<PathBuf> {
         .find(|at| at.is_file())
 }
 
-/// Runs the program; what it says on stdout.
+/// Runs `tollbook` and returns its stdout.
 pub(crate) fn tollbook(arguments: &[&str]) -> Result<String, PeerError> {
     let done = Command::new(program()?).args(arguments).output()?;
     if done.status.success() {

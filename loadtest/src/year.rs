@@ -1,8 +1,8 @@
-//! A directory as a year at 1,000 calls a second leaves it, in number of files: how long a node
-//! takes to start with it and to stop, and that it signs and prunes meanwhile.
+//! Builds a data directory with as many files as a year at 1,000 calls per second leaves. Measures
+//! a node's start and stop on it, and checks that the node still signs and prunes.
 //!
-//! The segments are a real log, one record an hour from long ago on; checkpoints of days are there
-//! as they would be, and tiles are empty.
+//! The segments form a real audit log with one record per hour. Checkpoints are spaced as in a real
+//! log, and the tiles are empty files.
 
 #![expect(
     clippy::disallowed_methods,
@@ -33,10 +33,10 @@ use crate::peers::{PeerError, program, tollbook};
 
 const HOUR_US: u64 = 3_600_000_000;
 const SOFTWARE: &str = "loadtest year";
-/// What the node must keep to.
+/// The time limits that the node must meet.
 const STARTS_WITHIN: Duration = Duration::from_secs(10);
 const STOPS_WITHIN: Duration = Duration::from_secs(30);
-/// How long it may take to sign, and to let go of the first old segment.
+/// How long the node may take to sign, and to delete the first old segment.
 const SIGNS_AND_PRUNES_WITHIN: Duration = Duration::from_secs(60);
 
 /// Starts a node on what a busy year leaves behind
@@ -91,7 +91,7 @@ pub(crate) fn run(year: &Year) -> Result<(), PeerError> {
     let begin = Instant::now();
     dir::prove(&log, &dir::RecordToProve::Index(before / 3)).map_err(PeerError::of)?;
     println!("proved an old record in {:.1?}", begin.elapsed());
-    // In the middle of the log's time.
+    // The midpoint of the log's time span.
     let middle = ago(year.segments / 2).map_err(PeerError::of)?;
     tollbook(&["audit", "prune", "--before", &middle, "--yes", "--dir", &at])?;
     let begin = Instant::now();
@@ -145,7 +145,7 @@ fn newest(root: &Path) -> Result<u64, PeerError> {
     Ok(checkpoint.size)
 }
 
-/// The day so many hours ago, as the commands take it.
+/// The date `hours` hours ago, in the format that the commands accept.
 fn ago(hours: u64) -> Result<String, PeerError> {
     let day = format!("{hours} hours ago");
     let date = Process::new("date")
@@ -182,7 +182,7 @@ impl Serving {
             }
         }
         let started = begin.elapsed();
-        // Read on, so that the node never waits for us to read its log.
+        // Keep draining stderr, so that the node never blocks on its process log.
         std::thread::spawn(move || stderr.read_to_end(&mut Vec::new()));
         Ok(Self { child, started })
     }
@@ -202,7 +202,7 @@ impl Serving {
 
 impl Drop for Serving {
     fn drop(&mut self) {
-        // Already gone after `stop`; else a run was given up.
+        // The process has already exited after `stop`, unless the run was aborted.
         drop(self.child.kill());
         drop(self.child.wait());
     }
@@ -216,7 +216,7 @@ fn make(year: &Year, root: &Path) -> Result<(), PeerError> {
     ])?;
     let dir = Dir::open(root).map_err(PeerError::of)?;
     let config = dir.config().map_err(PeerError::of)?;
-    // Each segment is synced: in memory that costs nothing.
+    // Each segment is synced, which is free on a tmpfs.
     let memory = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new_in(root))?;
     let paths = Paths {
         database: dir.db(),
@@ -233,7 +233,7 @@ fn make(year: &Year, root: &Path) -> Result<(), PeerError> {
     }
     put_notes(year, &dir, &sizes)?;
     for tile in 0..year.tiles {
-        // Beside those that the log has.
+        // Use a path that does not collide with the log's real tiles.
         let folder = dir.log().join(format!("tile/1/x900/x{:03}", tile / 1000));
         if tile % 1000 == 0 {
             fs::create_dir_all(&folder)?;
@@ -243,7 +243,8 @@ fn make(year: &Year, root: &Path) -> Result<(), PeerError> {
     Ok(())
 }
 
-/// A log of as many segments, whose newest is an hour old. Gives its checkpoints.
+/// Writes an audit log of `year.segments` segments, the newest an hour old. Returns its
+/// checkpoints.
 async fn fill(
     year: &Year,
     dir: &Dir,
@@ -310,8 +311,8 @@ async fn fill(
     Ok(checkpoints)
 }
 
-/// The newest checkpoints: all of the last two days as if there had been one a second, and one for
-/// each hour before.
+/// Writes the newest checkpoints, dated one per second for the last two days and one per hour
+/// before that.
 fn put_notes(year: &Year, dir: &Dir, checkpoints: &[Checkpoint]) -> Result<(), PeerError> {
     const SECONDS: u64 = 48 * 3600 - 60;
     let key = dir.log_key().map_err(PeerError::of)?;

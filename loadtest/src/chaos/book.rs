@@ -1,4 +1,4 @@
-//! What a node's book says, read from its files as any auditor would.
+//! Reads a node's audit log from its files, as an auditor would.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -10,7 +10,7 @@ use tollbook_audit::dir::Records;
 use super::client::traceparent;
 use crate::peers::PeerError;
 
-/// Records by their index, as they are written.
+/// Raw records by index.
 pub(super) type Pages = BTreeMap<u64, Vec<u8>>;
 
 /// The decision on one call.
@@ -20,22 +20,22 @@ pub(super) struct Intent {
     pub(super) label: String,
     pub(super) allowed: bool,
     pub(super) at_us: u64,
-    /// `status` of its outcome, and whether that gave the charge back.
+    /// The outcome's `status`, and whether the charge was refunded.
     pub(super) outcome: Option<(String, bool)>,
 }
 
-/// What the invariants ask of a book.
+/// The parts of an audit log that the invariants check.
 #[derive(Debug, Default)]
 pub(super) struct Book {
-    /// By the caller's number of the call.
+    /// Keyed by the client's call number.
     pub(super) intents: HashMap<u64, Intent>,
-    /// Index of the record that revoked which grant.
+    /// The index of the revocation record, by grant name.
     pub(super) revoked: HashMap<String, u64>,
     /// Calls with a second intent.
     pub(super) twice: Vec<u64>,
 }
 
-/// All records in a node's directory.
+/// All records in a node's data directory.
 pub(super) fn read(dir: &Path) -> Result<Pages, PeerError> {
     let records = Records::open(dir, 0)?;
     let failed = |error: tollbook_audit::dir::RecordsError| PeerError::new(error.to_string());
@@ -85,7 +85,7 @@ impl Book {
         book
     }
 
-    /// Calls that a grant was charged for and that were not given back.
+    /// The number of the grant's allowed calls that were not refunded.
     pub(super) fn charged(&self, label: &str) -> u64 {
         let charged = self.intents.values().filter(|intent| {
             let given_back = intent.outcome.as_ref().is_some_and(|outcome| outcome.1);
@@ -95,7 +95,7 @@ impl Book {
     }
 }
 
-/// The caller's number in what it sent as its trace.
+/// Extracts the call number from a `traceparent`.
 fn number(text: &str) -> Option<u64> {
     let hex = text.split('-').nth(1)?;
     let number = u64::from_str_radix(hex, 16).ok()?;

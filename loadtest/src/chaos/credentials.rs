@@ -1,5 +1,5 @@
-//! `loadtest credentials`: a key is replaced and a person cut off while everybody calls; then the
-//! keys that seal credentials change again and again while nodes are killed.
+//! `loadtest credentials`: replaces an upstream API key and removes a user under load, then rotates
+//! the key-encryption key repeatedly while nodes are killed.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -20,9 +20,9 @@ use crate::peers::{PeerError, program};
 mod keys;
 
 const PEOPLE: usize = 30;
-/// Who is cut off.
+/// The user who is removed.
 const LEAVES: &str = "person-0";
-/// For the last call by the former value, after `credential set` has answered.
+/// How long the old value may still be sent after `credential set` returns.
 const FORMER_FOR_US: u64 = 1_000_000;
 
 /// Three nodes whose credentials change under load, and whose keys change while nodes are killed
@@ -39,7 +39,7 @@ pub(crate) struct Credentials {
     seed: u64,
 }
 
-/// Runs it; a failure where a value was wrong, or a call was.
+/// Runs the scenario. Fails if a credential had a wrong value or a call had a wrong result.
 pub(crate) fn credentials(asked: &Credentials) -> Result<ExitCode, PeerError> {
     let home = TempDir::with_prefix("tollbook-credentials-")?;
     let outcome = play(asked, home.path());
@@ -100,14 +100,14 @@ fn play(asked: &Credentials, home: &Path) -> Result<Vec<String>, PeerError> {
     Ok(broken)
 }
 
-/// What the log says of the two changes.
+/// The audit log, and where the two changes are in it.
 struct Changed {
     book: Book,
-    /// Index of the record of the next value.
+    /// The index of the record that set the new value.
     set: u64,
-    /// Index of the record behind which somebody is cut off.
+    /// The index of the record that removed the user.
     removed: u64,
-    /// When `credential set` answered.
+    /// When `credential set` returned.
     answered_us: u64,
 }
 
@@ -185,7 +185,7 @@ fn person(node: &Node, name: &str) -> Result<Holder, PeerError> {
     ))
 }
 
-/// Keeps a value that stands in a file for a moment.
+/// Stores a credential, passing its value through a scratch file.
 fn set(node: &Node, home: &Path, name: &str, value: &str) -> Result<(), PeerError> {
     let file = home.join("value");
     nodes::scratch(&file, value)?;
@@ -194,7 +194,7 @@ fn set(node: &Node, home: &Path, name: &str, value: &str) -> Result<(), PeerErro
     Ok(())
 }
 
-/// Everybody calls, each at one of the nodes, while `change` runs in the middle.
+/// Makes calls for every user, each at one node, and runs `change` halfway through.
 fn under_load<T>(
     nodes: &[Node],
     people: &[Holder],

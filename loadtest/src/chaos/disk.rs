@@ -1,4 +1,4 @@
-//! A small disk for each node, of the machine's memory, whose room can be taken and given back.
+//! A tmpfs for each node, which can be shrunk to simulate a full disk.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,12 +8,12 @@ use crate::peers::PeerError;
 /// Far more than a run writes.
 const ROOM_BYTES: u64 = 4 << 30;
 
-/// A file system of its own on a node's directory.
+/// A tmpfs mounted on a node's data directory.
 #[derive(Debug)]
 pub(super) struct Disk(PathBuf);
 
 impl Disk {
-    /// Mounts it; none where this run may not.
+    /// Mounts the file system. Returns `None` if mounting is not permitted.
     pub(super) fn mount(dir: &Path) -> Result<Option<Self>, PeerError> {
         std::fs::create_dir(dir)?;
         let options = format!("size={ROOM_BYTES},mode=0700");
@@ -24,9 +24,9 @@ impl Disk {
         Ok(mounted.status.success().then(|| Self(dir.to_owned())))
     }
 
-    /// Leaves room for so many thousandths of what it holds.
+    /// Shrinks the disk so that its free space is `thousandths` / 1000 of its used space.
     pub(super) fn leave(&self, thousandths: u64) -> Result<(), PeerError> {
-        // The node writes on meanwhile, and nothing can be smaller than what it holds.
+        // Retry: the node keeps writing, and a tmpfs cannot shrink below its contents.
         let sized = || {
             let held = rustix::fs::statvfs(&self.0).ok()?;
             let bytes = (held.f_blocks - held.f_bfree) * held.f_frsize;
@@ -36,7 +36,7 @@ impl Disk {
         sized.ok_or_else(|| PeerError::new(format!("{} cannot be filled", self.0.display())))
     }
 
-    /// Gives the room back.
+    /// Restores the full size.
     pub(super) fn free(&self) -> Result<(), PeerError> {
         self.resize(ROOM_BYTES)
     }
@@ -46,7 +46,7 @@ impl Disk {
         run(Command::new("mount").args(["-o", &options]).arg(&self.0))
     }
 
-    /// Moves what it holds to where it was mounted, for who looks into a run that failed.
+    /// Unmounts the disk and leaves its contents at the mount point, for debugging a failed run.
     pub(super) fn keep(self) -> Result<(), PeerError> {
         let kept = self.0.with_extension("kept");
         run(Command::new("cp").arg("-a").args([&self.0, &kept]))?;
@@ -60,12 +60,12 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazily: a process that is not quite gone must not hold it.
+        // Unmount lazily, since a process that is still exiting may have files open.
         drop(Command::new("umount").arg("-l").arg(&self.0).status());
     }
 }
 
-/// Times that a size is tried.
+/// Attempts to shrink the disk.
 const TRIES: usize = 20;
 
 fn run(command: &mut Command) -> Result<(), PeerError> {

@@ -1,5 +1,4 @@
-//! What befalls the nodes, drawn from the seed: processes that die or stop, disks without room,
-//! clocks that are set, and weather between the nodes.
+//! Seeded fault injection: killed and paused processes, full disks, clock jumps and network faults.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,18 +10,18 @@ use super::seed::Seed;
 use super::{CHECK_EVERY, NODES, clock};
 use crate::peers::PeerError;
 
-/// How often what was done.
+/// How often each fault was injected.
 pub(super) type Tally = BTreeMap<String, u64>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum What {
-    /// The clock is set, and set back.
+    /// The clock jumps and is then restored.
     Clock,
-    /// The node starts under a wrong clock, and again under the right one.
+    /// The node restarts with a wrong clock, then again with the right one.
     ClockAtStart,
-    /// No room is left: the node's next write fails, and it stops itself.
+    /// No space is left: the node's next write fails, and it stops itself.
     DiskFull,
-    /// Less is left than the node's reserve: it refuses calls and goes on.
+    /// Free space is below the node's reserve: it rejects calls but keeps running.
     DiskLow,
     HandOver,
     Kill,
@@ -36,7 +35,7 @@ enum Whom {
     Leader,
 }
 
-/// What is drawn from, each as likely as the next.
+/// The faults to draw from. Each entry is equally likely.
 const FAULTS: [(What, Whom); 20] = [
     (What::Kill, Whom::Leader),
     (What::Kill, Whom::Leader),
@@ -60,17 +59,17 @@ const FAULTS: [(What, Whom); 20] = [
     (What::ClockAtStart, Whom::Any),
 ];
 
-/// A clock that is set moves by up to so many seconds, forth or back.
+/// The largest clock jump in either direction, in seconds.
 const CLOCK_S_MAX: u64 = 600;
-/// Up to this far a node follows its machine's clock; beyond, it refuses calls.
+/// A node follows clock jumps up to this size. After a larger one, it rejects calls.
 const CLOCK_FOLLOWED_S: u64 = 10;
-/// For a node to see what befell it, and to say so.
+/// How long a node may take to detect and report a fault.
 const SEEN_WITHIN: Duration = Duration::from_secs(10);
-/// For a process whose write failed to be gone.
+/// How long a process may take to exit after a failed write.
 const GONE_WITHIN: Duration = Duration::from_secs(1);
 
-/// Lets faults befall the nodes until `end`; all run again when it returns. Without `disks`, or
-/// where no clock can be set, those faults are left out.
+/// Injects faults until `end`. All nodes are running again when it returns. Disk faults are skipped
+/// without `disks`, and clock faults if clocks cannot be set.
 pub(super) fn processes(
     nodes: &[Node],
     disks: &[Disk],
@@ -80,13 +79,13 @@ pub(super) fn processes(
     let mut tally = Tally::new();
     loop {
         pause(seed.between(500, 2_500), end);
-        // Drawn in any case, so that what the cluster does changes none of what follows.
+        // Always draw these, so that the cluster's behaviour does not change the random sequence.
         let (kind, any) = (seed.below(FAULTS.len()), seed.below(NODES));
         let (held, seconds) = (seed.between(200, 4_000), clock_seconds(&mut seed));
         if Instant::now() >= end {
             return Ok(tally);
         }
-        // Before the next fault hides it: nothing so far was a reason to end.
+        // No node should have exited by itself. Check before the next fault hides an exit.
         if let Some(ended) = nodes.iter().find_map(Node::ended) {
             return Err(PeerError::new(ended));
         }
@@ -115,14 +114,14 @@ pub(super) fn processes(
                 }
             }
             (What::DiskLow, Some(disk)) => {
-                // Again and again: the node may have removed files meanwhile.
+                // Shrink repeatedly, since the node may have deleted files meanwhile.
                 says(node, "disk_full", || disk.leave(30))?;
                 hold();
                 if frees(node, disk)? {
                     name.push_str(", then full: it stopped itself");
                 }
             }
-            // It may fail: the weather is what it is.
+            // May fail because of concurrent network faults.
             (What::HandOver, _) => drop(node.command(&["cluster", "transfer"])),
             (What::Kill, _) => {
                 let all = nodes.iter().enumerate();
@@ -168,7 +167,7 @@ impl Whom {
     }
 }
 
-/// Half of them small, since those are followed.
+/// Draws a clock jump. Half are small enough for the node to follow.
 fn clock_seconds(seed: &mut Seed) -> i64 {
     let most = if seed.chance(50) {
         CLOCK_FOLLOWED_S - 1
@@ -200,7 +199,7 @@ fn start_under(node: &Node, seconds: i64, hold: impl FnOnce()) -> Result<(), Pee
     Ok(())
 }
 
-/// Gives a node's disk its room back. Whether the node had stopped itself and runs again.
+/// Restores a disk's space. Returns whether the node had stopped itself and was restarted.
 fn frees(node: &Node, disk: &Disk) -> Result<bool, PeerError> {
     let end = Instant::now() + GONE_WITHIN;
     disk.free()?;
@@ -214,7 +213,7 @@ fn frees(node: &Node, disk: &Disk) -> Result<bool, PeerError> {
     Ok(false)
 }
 
-/// Waits until a node names the reason why it should get no calls, or is gone.
+/// Repeats `cause` until the node reports `reason` for not being ready, or exits.
 fn says(
     node: &Node,
     reason: &str,
@@ -235,7 +234,7 @@ fn says(
     )))
 }
 
-/// Changes the weather until `end`; it is fine when it returns.
+/// Injects network faults until `end`. The network is healed when it returns.
 pub(super) fn weather(proxy: &Proxy, mut seed: Seed, end: Instant) -> Tally {
     let mut tally = Tally::new();
     while Instant::now() < end {

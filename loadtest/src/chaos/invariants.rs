@@ -1,5 +1,6 @@
-//! What must hold of any run, each looked at from outside: what callers were told, what the witness
-//! saw, and what the books say. One function a promise; each gives a line for every breach.
+//! The invariants of every run, checked from outside against the clients' responses, the calls that
+//! the witness server saw, and the audit logs. Each function checks one invariant and returns a
+//! line for each violation.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -10,21 +11,21 @@ use super::witness::Seen;
 #[cfg(test)]
 mod tests;
 
-/// Lines a promise that are shown; of more, the count.
+/// The most violations to print for each invariant. The rest are only counted.
 const SHOWN_MAX: usize = 5;
 
-/// What a run left behind.
+/// The observations of one run.
 pub(super) struct Run {
     pub(super) made: Vec<Called>,
     pub(super) seen: Vec<Seen>,
     /// How far the log's time may be ahead of the machine's clock, in microseconds.
     pub(super) ahead_us: u64,
-    /// When which grant's revocation was acknowledged.
+    /// When each grant's revocation was acknowledged.
     pub(super) revoked: BTreeMap<String, u64>,
     pub(super) book: Book,
-    /// Every node's records, by its name.
+    /// Each node's name and records.
     pub(super) pages: Vec<(String, Pages)>,
-    /// Every node's checkpoints: the three lines that are signed, by their size.
+    /// Each node's checkpoints: the three signed lines, by tree size.
     pub(super) notes: Vec<(String, BTreeMap<u64, String>)>,
 }
 
@@ -38,16 +39,16 @@ pub(super) fn no_more_than_the_limit(run: &Run, label: &str, limit: u64) -> Vec<
     over.then_some(line).into_iter().collect()
 }
 
-/// After healing all of the limit can be used up. Source: the book's intents without those that
-/// were given back, once every node denies.
+/// After healing, the whole limit can be used. Source: the audit log's intents minus refunds, once
+/// every node denies.
 pub(super) fn all_of_the_limit(run: &Run, label: &str, limit: u64) -> Vec<String> {
     let charged = run.book.charged(label);
     let line = format!("`{label}`: {charged} calls are charged; the limit is {limit}");
     (charged != limit).then_some(line).into_iter().collect()
 }
 
-/// The upstream hears of a call only after its intent is in the book, and the log's time does not
-/// leap with one node's clock. Source: the witness against the book.
+/// A call reaches the server only after its intent is in the audit log, and the log's time does not
+/// jump with one node's clock. Source: the witness against the audit log.
 pub(super) fn an_intent_before_each_call(run: &Run) -> Vec<String> {
     let breach = |seen: &Seen| {
         let Seen { number, at_us } = *seen;
@@ -70,7 +71,7 @@ pub(super) fn an_intent_before_each_call(run: &Run) -> Vec<String> {
     run.seen.iter().filter_map(breach).collect()
 }
 
-/// Nothing is sent twice, and no call is admitted twice. Source: the witness, and the book.
+/// No call is sent or admitted twice. Source: the witness and the audit log.
 pub(super) fn nothing_twice(run: &Run) -> Vec<String> {
     let mut before = HashSet::new();
     let again = run.seen.iter().filter(|seen| !before.insert(seen.number));
@@ -80,8 +81,8 @@ pub(super) fn nothing_twice(run: &Run) -> Vec<String> {
     sent.chain(admitted).collect()
 }
 
-/// A revocation that was acknowledged holds at every node. Source: the callers' clock and the
-/// witness, and the order of the book.
+/// An acknowledged revocation is enforced on every node. Source: the clients' clock, the witness
+/// and the order of the audit log.
 pub(super) fn no_call_after_a_revoke(run: &Run) -> Vec<String> {
     let seen: HashSet<u64> = run.seen.iter().map(|seen| seen.number).collect();
     let mut lines = Vec::new();
@@ -112,8 +113,8 @@ pub(super) fn no_call_after_a_revoke(run: &Run) -> Vec<String> {
     lines
 }
 
-/// What a caller was told is in the book, and a reply is one of the server's. Source: the callers
-/// against the book and the witness.
+/// Every result that a client received is in the audit log, and every success came from the server.
+/// Source: the clients against the audit log and the witness.
 pub(super) fn every_answer_is_on_record(run: &Run) -> Vec<String> {
     let seen: HashSet<u64> = run.seen.iter().map(|seen| seen.number).collect();
     let breach = |call: &Called| {
@@ -141,7 +142,7 @@ pub(super) fn every_answer_is_on_record(run: &Run) -> Vec<String> {
     run.made.iter().filter_map(breach).collect()
 }
 
-/// All nodes write the same bytes. Source: the files of each.
+/// All nodes write the same bytes. Source: each node's files.
 pub(super) fn the_same_records(run: &Run) -> Vec<String> {
     let mut known: BTreeMap<u64, (&str, &[u8])> = BTreeMap::new();
     let mut lines = Vec::new();
@@ -156,7 +157,7 @@ pub(super) fn the_same_records(run: &Run) -> Vec<String> {
     lines
 }
 
-/// All nodes hold the same root at the same size. Source: the checkpoints of each.
+/// All nodes have the same root at the same tree size. Source: each node's checkpoints.
 pub(super) fn the_same_roots(run: &Run) -> Vec<String> {
     let mut known: HashMap<u64, (&str, &str)> = HashMap::new();
     let mut lines = Vec::new();
@@ -173,7 +174,7 @@ pub(super) fn the_same_roots(run: &Run) -> Vec<String> {
     lines
 }
 
-/// The first of many lines, and how many more there are.
+/// Truncates the list to `SHOWN_MAX` lines and a count of the rest.
 pub(super) fn shortened(mut lines: Vec<String>) -> Vec<String> {
     let more = lines.len().saturating_sub(SHOWN_MAX);
     if more > 0 {

@@ -1,4 +1,4 @@
-//! What is called while nodes fail: two limited grants at every node, and grants that come and go.
+//! The load during faults: two grants with quotas at every node, and short-lived grants.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,18 +11,18 @@ use super::nodes::Node;
 use super::now_us;
 use super::seed::Seed;
 
-/// Between two calls of a caller that is to leave something of its limit for the end.
+/// The pause between calls of the grant that should have quota left at the end.
 const STEADY_PAUSE: Duration = Duration::from_millis(400);
-/// Between two calls of one that runs into its limit.
+/// The pause between calls of the grant that should exhaust its quota.
 const GREEDY_PAUSE: Duration = Duration::from_millis(20);
-/// After a call that was not carried out: a refusal must not become a flood.
+/// The pause after a failed call, so that retries do not flood the node.
 const REFUSED_PAUSE: Duration = Duration::from_millis(150);
-/// Calls of a grant at each node once its revocation was acknowledged.
+/// The number of calls to each node after a revocation was acknowledged.
 const CALLS_AFTER_REVOKE: usize = 5;
-/// For a revocation to be acknowledged: longer than any fault lasts.
+/// The timeout for a revocation to be acknowledged. Longer than any fault lasts.
 const REVOKED_WITHIN: Duration = Duration::from_secs(40);
 
-/// When the revocation of which grant was acknowledged, in microseconds of the machine's clock.
+/// When each grant's revocation was acknowledged, in microseconds of the machine's clock.
 pub(super) type Revoked = Mutex<BTreeMap<String, u64>>;
 
 /// Calls with `holder` at one node until `stop`.
@@ -47,7 +47,7 @@ pub(super) fn limited(
     }
 }
 
-/// Makes a grant, calls with it at all nodes, revokes it meanwhile, calls on; until `stop`.
+/// Until `stop`: creates a grant, uses it at all nodes, revokes it under load, and keeps calling.
 pub(super) fn come_and_go(
     calls: &Calls,
     nodes: &[Node],
@@ -61,7 +61,7 @@ pub(super) fn come_and_go(
         let Some(node) = nodes.get(seed.below(nodes.len())) else {
             return;
         };
-        // A node that cannot make one at present is not the matter; the next may.
+        // The node may be faulty right now. Try another.
         let Ok(holder) = node.grant(&format!("guest-{number}"), "free") else {
             continue;
         };
@@ -87,7 +87,7 @@ pub(super) fn come_and_go(
     }
 }
 
-/// Revokes a grant at one node or another; when that was acknowledged.
+/// Revokes a grant, retrying at random nodes. Returns when the revocation was acknowledged.
 fn revoke(nodes: &[Node], label: &str, seed: &mut Seed) -> Option<u64> {
     let end = Instant::now() + REVOKED_WITHIN;
     while Instant::now() < end {

@@ -1,8 +1,8 @@
-//! `loadtest chaos`: three real nodes, a proxy between them that loses and delays, processes that
-//! are killed and stopped, callers at every node, and promises that are checked from outside.
+//! `loadtest chaos`: runs three real nodes under load, drops and delays their traffic through a
+//! proxy, kills and pauses their processes, and checks invariants from outside.
 //!
-//! The seed decides which faults come and when. What the nodes make of them depends on the
-//! machine's own timing too, so a seed that fails fails again often, not always.
+//! The seed determines the faults and their timing. The nodes' reaction also depends on scheduling,
+//! so a failing seed often fails again, but not always.
 
 #![expect(
     clippy::disallowed_methods,
@@ -43,14 +43,14 @@ use crate::cluster::witness::Witness;
 use crate::cluster::{CHECK_EVERY, NODES, client, clock, nodes, now_us, seed, witness};
 use crate::peers::{PeerError, program};
 
-/// For a cluster whose faults are gone to serve at every node.
+/// How long every node may take to serve again after the faults end.
 const HEALED_WITHIN: Duration = Duration::from_secs(60);
-/// For the newest checkpoint to reach every node once nothing is written.
+/// How long the latest checkpoint may take to reach every node once writes stop.
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
-/// The greedy grant meets its limit during the faults, the steady one only after them.
+/// The greedy grant reaches its limit during the faults, the steady one only after them.
 const LIMITED: [(&str, bool); 2] = [("greedy", false), ("steady", true)];
-/// A node follows its clock through a jump of ten seconds, and stamps the log with one that is five
-/// seconds ahead of the others'.
+/// How far the log's time may run ahead. A node follows a clock jump of ten seconds, and stamps the
+/// log with a clock that is up to five seconds ahead of the others'.
 const AHEAD_US: u64 = 15_000_000;
 const FREE: &str = r#"{"version":"1","default":"deny","tools":{"count":{}}}"#;
 
@@ -68,7 +68,7 @@ pub(crate) struct Chaos {
     limit: Option<u64>,
 }
 
-/// Runs it; a failure where a promise was broken.
+/// Runs the scenario. Fails if an invariant was violated.
 pub(crate) fn run(chaos: &Chaos) -> Result<ExitCode, PeerError> {
     let home = TempDir::with_prefix("tollbook-chaos-")?;
     let by_time = chaos.seconds.saturating_mul(25).max(1_000);
@@ -96,7 +96,7 @@ pub(crate) fn run(chaos: &Chaos) -> Result<ExitCode, PeerError> {
     Ok(conclude(home, outcome, &again))
 }
 
-/// Says what was broken, keeps the directories for whoever looks into it, and how to run it again.
+/// Prints the violations. On failure, keeps the data directories and prints how to rerun.
 fn conclude(home: TempDir, outcome: Result<Vec<String>, PeerError>, again: &str) -> ExitCode {
     let violations = match outcome {
         Ok(violations) => violations,
@@ -114,14 +114,14 @@ fn conclude(home: TempDir, outcome: Result<Vec<String>, PeerError>, again: &str)
     ExitCode::FAILURE
 }
 
-/// One for each node, or none at all.
+/// Mounts a disk for each node. Returns none if mounting is not permitted.
 fn disks(home: &Path) -> Result<Vec<Disk>, PeerError> {
     let mount = |place| Disk::mount(&nodes::dir(home, place));
     let disks: Result<Vec<_>, _> = (0..NODES).map(mount).collect();
     Ok(disks?.into_iter().flatten().collect())
 }
 
-/// All of a run; what was broken.
+/// Performs a whole run and returns the violations.
 fn play(chaos: &Chaos, limit: u64, home: &Path, disks: &[Disk]) -> Result<Vec<String>, PeerError> {
     let witness = Witness::start()?;
     witness.note_arguments();
@@ -151,7 +151,7 @@ fn play(chaos: &Chaos, limit: u64, home: &Path, disks: &[Disk]) -> Result<Vec<St
     Ok(broken)
 }
 
-/// Stops all nodes in good order and verifies their books.
+/// Stops all nodes gracefully and verifies their audit logs.
 fn stop(nodes: &[Node]) -> Result<Vec<String>, PeerError> {
     let mut broken = Vec::new();
     for node in nodes {
@@ -164,7 +164,7 @@ fn stop(nodes: &[Node]) -> Result<Vec<String>, PeerError> {
     Ok(broken)
 }
 
-/// What a run must keep to, whatever befell it.
+/// Checks all invariants.
 fn judge(run: &Run, holders: &[Holder], limit: u64) -> Vec<String> {
     let mut broken = Vec::new();
     for holder in holders {
@@ -186,7 +186,7 @@ fn judge(run: &Run, holders: &[Holder], limit: u64) -> Vec<String> {
     broken
 }
 
-/// The server, two policies, and the two limited grants.
+/// Creates the server, two policies and the two limited grants.
 fn set_up(
     nodes: &[Node],
     home: &Path,
@@ -214,7 +214,7 @@ fn set_up(
     made.collect()
 }
 
-/// Callers at all nodes while the seed's faults befall them.
+/// Makes calls at all nodes while injecting faults.
 fn under_faults(
     chaos: &Chaos,
     (nodes, disks): (&[Node], &[Disk]),
@@ -244,7 +244,7 @@ fn under_faults(
     })
 }
 
-/// Calls at all nodes in turn until each denies: the rest of the limit, and not one call more.
+/// Uses up the rest of the quota by calling the nodes in turn until each one denies.
 fn use_up(calls: &Calls, nodes: &[Node], holder: &Holder, limit: u64) -> Option<String> {
     let mut callers: Vec<_> = nodes.iter().map(|node| calls.at(&node.data)).collect();
     let mut end = Instant::now() + HEALED_WITHIN;
@@ -307,8 +307,9 @@ fn settle(nodes: &[Node]) -> Result<Option<String>, PeerError> {
     }
 }
 
-/// What `tollbook audit verify` has against a node's book. An intent that nobody settled yet, a
-/// clock that was held, and a stop record that no majority was left to sign are no findings.
+/// Runs `tollbook audit verify` on a node's audit log and returns any failure. Warnings are
+/// accepted: an intent without an outcome yet, a held clock, or a stop record that no quorum was
+/// left to sign.
 fn verify(node: &Node) -> Result<Option<String>, PeerError> {
     let verify = ["audit", "verify", "--json"];
     let done = Command::new(program()?)

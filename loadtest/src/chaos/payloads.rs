@@ -18,7 +18,7 @@ use super::nodes::{self, Node};
 use super::witness::Witness;
 use crate::peers::PeerError;
 
-/// For a node that caught up by snapshot to fetch its payloads.
+/// How long a node that caught up by snapshot may take to fetch its payloads.
 const REPAIRED_WITHIN: Duration = Duration::from_secs(60);
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 

@@ -1,7 +1,8 @@
-//! The weather between nodes: each advertises a socket of ours, so every datagram passes here.
+//! A UDP proxy that injects network faults. Each node advertises one of the proxy's sockets, so all
+//! traffic between nodes passes through it.
 //!
-//! One socket a node. What node `a` sends to `b` arrives at the socket of `b` and leaves by the
-//! socket of `a`, so that each node sees the others at the addresses they advertise.
+//! A datagram from node `a` to node `b` arrives at `b`'s proxy socket and leaves from `a`'s, so
+//! that each node sees the others at their advertised addresses.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,33 +16,33 @@ use parking_lot::{Condvar, Mutex};
 use super::NODES;
 use super::seed::Seed;
 
-/// Datagrams on their way; more are lost, as on a full link.
+/// The most queued datagrams. Further ones are dropped, as on a congested link.
 const QUEUE_MAX: usize = 16_384;
-/// How soon a thread sees that the run is over.
+/// How often the threads check whether to stop.
 const STOP_CHECK_EVERY: Duration = Duration::from_millis(100);
 const DATAGRAM_BYTES_MAX: usize = 65_536;
 
-/// What befalls datagrams of one direction between two nodes.
+/// The faults on one direction of the link between two nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Link {
     pub(super) cut: bool,
-    /// Percent that are lost.
+    /// The percentage of datagrams to drop.
     pub(super) loss: u64,
-    /// Percent that come twice.
+    /// The percentage of datagrams to duplicate.
     pub(super) duplicate: u64,
-    /// Percent that are held for up to 50 ms, so that later ones overtake them.
+    /// The percentage of datagrams to delay by up to 50 ms, so that later ones overtake them.
     pub(super) reorder: u64,
     pub(super) delay_us: u64,
 }
 
-/// What the proxy did.
+/// The proxy's traffic counters.
 #[derive(Debug, Default)]
 pub(super) struct Passed {
     pub(super) datagrams: AtomicU64,
     pub(super) dropped: AtomicU64,
 }
 
-/// A datagram and when it is due; the number keeps the order of those due at once.
+/// A queued datagram: due time, sequence number (to break ties), source, destination and bytes.
 type Waiting = Reverse<(Instant, u64, usize, usize, Vec<u8>)>;
 
 struct Shared {
@@ -55,11 +56,11 @@ struct Shared {
     passed: Passed,
 }
 
-/// The proxy; its threads end with it.
+/// The proxy. Dropping it stops its threads.
 pub(super) struct Proxy(Arc<Shared>);
 
 impl Proxy {
-    /// Before the nodes whose peer ports are `nodes`.
+    /// Starts a proxy in front of the nodes whose peer ports are `nodes`.
     pub(super) fn start(nodes: [u16; NODES], seed: u64) -> std::io::Result<Self> {
         let mut sockets = Vec::with_capacity(NODES);
         for _ in 0..NODES {
@@ -86,14 +87,14 @@ impl Proxy {
         Ok(Self(shared))
     }
 
-    /// What node `node` is to advertise.
+    /// The address that `node` must advertise.
     pub(super) fn advertised(&self, node: usize) -> std::io::Result<String> {
         let socket = self.0.sockets.get(node);
         let socket = socket.ok_or(std::io::ErrorKind::NotFound)?;
         Ok(socket.local_addr()?.to_string())
     }
 
-    /// Changes the direction from one node to another.
+    /// Sets the faults for traffic from `from` to `to`.
     pub(super) fn set(&self, from: usize, to: usize, link: Link) {
         let mut links = self.0.links.lock();
         if let Some(at) = links.get_mut(from).and_then(|row| row.get_mut(to)) {
@@ -101,7 +102,7 @@ impl Proxy {
         }
     }
 
-    /// Everything passes again.
+    /// Clears all faults.
     pub(super) fn heal(&self) {
         *self.0.links.lock() = Default::default();
     }
@@ -125,7 +126,7 @@ impl Shared {
             return;
         };
         while !self.stop.load(Ordering::Relaxed) {
-            // A port where nobody listens shows as an error here: a node that is down.
+            // An earlier send to a node that is down shows up as an error here.
             let Ok((length, source)) = socket.recv_from(&mut buffer) else {
                 continue;
             };
@@ -183,7 +184,7 @@ impl Shared {
                     drop(waiting);
                     if let (Some(socket), Some(port)) = (self.sockets.get(from), self.nodes.get(to))
                     {
-                        // A node that is down refuses; its datagram is lost, as it should be.
+                        // If the node is down, the datagram is lost, as intended.
                         drop(socket.send_to(&bytes, ("127.0.0.1", *port)));
                     }
                     waiting = self.waiting.lock();

@@ -1,5 +1,5 @@
-//! `loadtest upgrade`: three nodes of the build before this one, upgraded one by one while callers
-//! at all of them go on. The callers, the witness and the promises are those of the fault runs.
+//! `loadtest upgrade`: a rolling upgrade of three nodes from the previous build, under load. Uses
+//! the same clients, witness and invariants as `loadtest chaos`.
 
 mod tools;
 
@@ -24,9 +24,9 @@ use crate::cluster::nodes::{self, Node, Ports};
 use crate::cluster::witness::Witness;
 use crate::peers::{PeerError, program};
 
-/// Seconds that a program may take to refuse a directory.
+/// Seconds that the old binary may take to reject an upgraded data directory.
 const REFUSED_WITHIN_S: &str = "20";
-/// What it then says.
+/// Part of the error that it must print.
 const REFUSAL: &str = "use a newer version";
 
 /// Three nodes of an older build, upgraded one by one under load
@@ -40,7 +40,7 @@ pub(crate) struct Upgrade {
     limit: u64,
 }
 
-/// Runs it; a failure where a promise was broken.
+/// Runs the scenario. Fails if an invariant was violated.
 pub(crate) fn upgrade(upgrade: &Upgrade) -> Result<ExitCode, PeerError> {
     let home = TempDir::with_prefix("tollbook-upgrade-")?;
     let outcome = play(upgrade, home.path());
@@ -79,8 +79,8 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, PeerError> {
     Ok(broken)
 }
 
-/// Callers at all nodes while `work` is done: one grant meets its limit, one does not, and one has
-/// none.
+/// Makes calls at all nodes while `work` runs. One grant reaches its limit, one stays below it, and
+/// one has no limit.
 fn under_load(
     nodes: &[Node],
     calls: &Calls,
@@ -104,7 +104,7 @@ fn under_load(
     })
 }
 
-/// Upgrades each node as docs/how-to/upgrade.md has it, and looks at the cluster after each.
+/// Upgrades each node as described in docs/how-to/upgrade.md, and checks the cluster after each.
 fn one_by_one(nodes: &[Node], calls: &Calls, free: &Holder) -> Result<Vec<String>, PeerError> {
     let mut broken = Vec::new();
     broken.extend(all_serve(nodes, calls, free));
@@ -143,7 +143,7 @@ fn one_by_one(nodes: &[Node], calls: &Calls, free: &Holder) -> Result<Vec<String
         "the cluster's version: {before:?}, then {:?}",
         version(nodes)
     );
-    // With the new version too, and for a few checkpoints of it.
+    // Keep checking on the new version, long enough for a few checkpoints.
     for _ in 0..10 {
         broken.extend(all_serve(nodes, calls, free));
         std::thread::sleep(CHECK_EVERY * 3);
@@ -151,7 +151,7 @@ fn one_by_one(nodes: &[Node], calls: &Calls, free: &Holder) -> Result<Vec<String
     Ok(broken)
 }
 
-/// The cluster's version, as the first node that answers says.
+/// The cluster's version, from the first node that responds.
 fn version(nodes: &[Node]) -> Option<u64> {
     nodes.iter().find_map(|node| {
         let status = node.command(&["cluster", "status", "--output", "json"]);
@@ -160,7 +160,7 @@ fn version(nodes: &[Node]) -> Option<u64> {
     })
 }
 
-/// A call passes at each node.
+/// Checks that a call succeeds at each node.
 fn all_serve(nodes: &[Node], calls: &Calls, free: &Holder) -> Option<String> {
     let end = Instant::now() + HEALED_WITHIN;
     for node in nodes {
@@ -175,7 +175,7 @@ fn all_serve(nodes: &[Node], calls: &Calls, free: &Holder) -> Option<String> {
     None
 }
 
-/// Each segment holds the same bytes at all nodes, as far as they have come.
+/// Checks that each segment has the same bytes on all nodes, up to the shorter length.
 fn same_books(nodes: &[Node]) -> Result<Vec<String>, PeerError> {
     let mut known: BTreeMap<_, (&str, Vec<u8>)> = BTreeMap::new();
     let mut broken = Vec::new();
@@ -197,8 +197,8 @@ fn same_books(nodes: &[Node]) -> Result<Vec<String>, PeerError> {
     Ok(broken)
 }
 
-/// Whoever got no answer may make the call again: it was not admitted. Source: the callers against
-/// the book.
+/// A call without a response was not admitted, so it is safe to retry. Source: the clients against
+/// the audit log.
 fn no_call_lost(run: &Run) -> Vec<String> {
     let lost = run.made.iter().filter(|call| match call.answer {
         CallAnswer::Nothing => run.book.intents.contains_key(&call.number),
@@ -209,8 +209,8 @@ fn no_call_lost(run: &Run) -> Vec<String> {
         .collect()
 }
 
-/// Each seal after the rise of the version follows the state's digest, and none before it. Source:
-/// the files of each node.
+/// A seal is preceded by a state digest if and only if the version has been raised. Source: each
+/// node's files.
 fn digests(run: &Run) -> Vec<String> {
     let mut broken = Vec::new();
     for (name, pages) in &run.pages {
@@ -236,7 +236,7 @@ fn digests(run: &Run) -> Vec<String> {
     invariants::shortened(broken)
 }
 
-/// The older program refuses each directory, says why, and harms nothing.
+/// Checks that the old binary rejects each data directory with a reason, and damages nothing.
 fn no_way_back(
     older: &Path,
     nodes: &[Node],
@@ -262,7 +262,7 @@ fn no_way_back(
         "the older program refuses all directories: {}",
         broken.is_empty()
     );
-    // Together: one alone is ready only with a quorum.
+    // Start all before waiting, since a node is only ready with a quorum.
     let started: Result<Vec<_>, _> = nodes.iter().map(Node::serve).collect();
     for ready in started? {
         let late = |_| PeerError::new("a node was not ready after the older program".into());

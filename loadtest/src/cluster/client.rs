@@ -1,4 +1,4 @@
-//! The callers: each call has a number of its own, which the book and the witness both show.
+//! Test clients. Each call has a unique number, which the audit log and the witness both record.
 
 use std::io::{BufReader, Write};
 use std::net::TcpStream;
@@ -12,15 +12,15 @@ use serde::Deserialize;
 
 use super::{http, now_us};
 
-/// For a reply: longer than any deadline of the gate's that a call can meet here.
+/// The response timeout. Longer than any gateway timeout that a call can hit here.
 const REPLY_WITHIN: Duration = Duration::from_secs(20);
-/// What each request of 2026-07-28 says of its client.
+/// The client metadata in every request of protocol version 2026-07-28.
 const META: &str = concat!(
     r#""io.modelcontextprotocol/protocolVersion":"2026-07-28","#,
     r#""io.modelcontextprotocol/clientCapabilities":{}"#,
 );
 
-/// A grant, as its holder knows it.
+/// A client's credentials for one grant.
 #[derive(Clone, Debug)]
 pub(crate) struct Holder {
     pub(crate) label: String,
@@ -28,18 +28,18 @@ pub(crate) struct Holder {
     pub(crate) token: String,
 }
 
-/// What a caller was told.
+/// The result of a call, as its client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallAnswer {
-    /// The policy or a limit denies it.
+    /// Denied by the policy or a limit.
     Denied,
-    /// The server's own reply.
+    /// The server's response was delivered.
     Done,
-    /// Nothing: the connection broke, or no reply came in time.
+    /// No response: the connection broke or timed out.
     Nothing,
-    /// Not carried out, by this status.
+    /// Rejected with this HTTP status, and not executed.
     Refused(u16),
-    /// It may have run.
+    /// The call may or may not have run.
     Unsettled,
 }
 
@@ -48,26 +48,26 @@ pub(crate) enum CallAnswer {
 pub(crate) struct Called {
     pub(crate) number: u64,
     pub(crate) label: String,
-    /// By the machine's clock, before the first byte was sent.
+    /// The machine's time before the first byte was sent.
     pub(crate) from_us: u64,
     pub(crate) answer: CallAnswer,
 }
 
-/// What all callers share.
+/// The call counter and call history that all clients share.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     next: AtomicU64,
     made: Mutex<Vec<Called>>,
 }
 
-/// A caller of one node whose calls are noted.
+/// A client of one node that records its calls.
 #[derive(Debug)]
 pub(crate) struct Caller<'a> {
     calls: &'a Calls,
     line: Line,
 }
 
-/// One connection to one node, opened when it is needed.
+/// A lazily opened connection to one node.
 #[derive(Debug)]
 pub(crate) struct Line {
     address: String,
@@ -75,7 +75,7 @@ pub(crate) struct Line {
 }
 
 impl Holder {
-    /// As a grant is shown once it is made.
+    /// Takes the endpoint and token that `grant create` prints.
     pub(crate) fn new(label: String, endpoint: &str, token: String) -> Self {
         let path = endpoint.split_once("/mcp/").map_or("", |at| at.1);
         Self {
@@ -101,7 +101,7 @@ impl Calls {
 }
 
 impl Caller<'_> {
-    /// Makes one call and notes it.
+    /// Makes one call and records it.
     pub(crate) fn call(&mut self, holder: &Holder) -> CallAnswer {
         let number = self.calls.next.fetch_add(1, Ordering::Relaxed) + 1;
         let from_us = now_us();
@@ -124,7 +124,7 @@ impl Line {
         }
     }
 
-    /// Connects where that is needed. An error: nothing was sent.
+    /// Connects if necessary. An error means that nothing was sent.
     pub(crate) fn open(&mut self) -> std::io::Result<&mut BufReader<TcpStream>> {
         let stream = match self.stream.take().filter(|open| is_open(open.get_ref())) {
             Some(open) => open,
@@ -138,7 +138,7 @@ impl Line {
         Ok(self.stream.insert(stream))
     }
 
-    /// Makes the call that book and server know as `number`.
+    /// Makes a call that the audit log and the server will identify by `number`.
     pub(crate) fn call(&mut self, number: u64, holder: &Holder) -> CallAnswer {
         let answer = self.exchange(number, holder).unwrap_or(CallAnswer::Nothing);
         if answer == CallAnswer::Nothing {
@@ -148,7 +148,7 @@ impl Line {
     }
 
     fn exchange(&mut self, number: u64, holder: &Holder) -> std::io::Result<CallAnswer> {
-        // Written out: what the callers spend on the machine that they share, the nodes lack.
+        // Formatted by hand, because the clients compete with the nodes for CPU time.
         let body = format!(
             r#"{{"jsonrpc":"2.0","id":{number},"method":"tools/call","params":{{"name":"count","#
         ) + &format!(r#""arguments":{{"number":{number}}},"_meta":{{{META}}}}}}}"#);
@@ -175,18 +175,18 @@ impl Line {
     }
 }
 
-/// Whether the other end has not hung up, as every pool of connections looks before it uses one.
+/// Whether the peer has not closed the connection. Connection pools make the same check.
 fn is_open(stream: &TcpStream) -> bool {
     let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
     recv(stream, &mut [0], flags).is_err_and(|error| error == Errno::WOULDBLOCK)
 }
 
-/// What a call carries so that its intent can be found in the book.
+/// The header that identifies a call's intent in the audit log.
 pub(crate) fn traceparent(number: u64) -> String {
     format!("00-{number:032x}-{number:016x}-00")
 }
 
-/// As much of a reply as tells how its call ended.
+/// The parts of a response that show how the call ended.
 #[derive(Default, Deserialize)]
 struct Reply {
     error: Option<ReplyError>,

@@ -1,5 +1,5 @@
-//! The wall clock of one node, set through Debian's `faketime`: it reads a file beside the node's
-//! directory and moves the machine's time by what stands there. Elapsed time stays as it is.
+//! Shifts one node's wall clock with Debian's `faketime`, which reads the offset from a file next
+//! to the node's data directory. The monotonic clock is unaffected.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ pub(crate) fn can_be_set() -> bool {
     library().is_some()
 }
 
-/// What the process of the node in `dir` must be started with, if its clock was ever set.
+/// The environment for the node in `dir`. Empty if its clock was never set.
 pub(crate) fn environment(dir: &Path) -> Vec<(&'static str, PathBuf)> {
     let Some(library) = library().filter(|_| file(dir).exists()) else {
         return Vec::new();
@@ -26,18 +26,18 @@ pub(crate) fn environment(dir: &Path) -> Vec<(&'static str, PathBuf)> {
     ]
 }
 
-/// Sets the clock so many seconds ahead of the machine's. A process sees it within a second.
+/// Sets the clock `ahead` seconds ahead of the machine's. Takes effect within a second.
 pub(crate) fn set(dir: &Path, ahead: i64) -> std::io::Result<()> {
-    // Renamed whole: a file that is read while it is written would be no time at all.
+    // Rename atomically, since a partly written file would not be a valid offset.
     let new = dir.with_extension("clock.new");
     scratch(&new, &format!("{ahead:+}\n"))?;
     std::fs::rename(new, file(dir))
 }
 
-/// What a process leaves behind that was killed.
+/// Removes the shared memory that `faketime` leaves behind when a process is killed.
 pub(crate) fn clean_up(process: u32) {
     for name in ["faketime_shm_", "sem.faketime_sem_"] {
-        // Not there where no clock is set.
+        // The files do not exist if the clock was never set.
         drop(std::fs::remove_file(format!("/dev/shm/{name}{process}")));
     }
 }

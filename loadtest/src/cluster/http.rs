@@ -1,10 +1,9 @@
-//! As much of HTTP/1.1 as both ends of a run speak.
+//! Minimal HTTP/1.1 for the test clients and the witness server.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Bytes of a body that are read.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// A request or a response.
@@ -13,14 +12,14 @@ pub(crate) struct Message {
     pub(crate) body: Vec<u8>,
     /// Values of headers that begin with `X-Key`.
     pub(crate) keys: Vec<String>,
-    /// Whoever sent it closes the connection now.
+    /// Whether the sender closes the connection after this message.
     pub(crate) last: bool,
 }
 
-/// For the answer to a question.
+/// The timeout of `get`.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 
-/// What a node answers to a plain question.
+/// Sends a GET request and returns the response body.
 pub(crate) fn get(address: &str, path: &str) -> std::io::Result<String> {
     let stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(ANSWERED_WITHIN))?;
@@ -30,7 +29,7 @@ pub(crate) fn get(address: &str, path: &str) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&read(&mut reader)?.body).into_owned())
 }
 
-/// The next message.
+/// Reads the next message.
 pub(crate) fn read(reader: &mut BufReader<TcpStream>) -> std::io::Result<Message> {
     let mut first = String::new();
     if reader.read_line(&mut first)? == 0 {

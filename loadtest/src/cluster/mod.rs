@@ -1,5 +1,5 @@
-//! A cluster of real nodes as processes of their own, its callers, and the server behind it: what
-//! fault runs and measurements share.
+//! A cluster of real node processes, its clients and its upstream server. Shared by the fault tests
+//! and the benchmarks.
 
 #![expect(
     clippy::disallowed_methods,
@@ -15,9 +15,9 @@ pub(crate) mod witness;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// As many as every run has.
+/// The number of nodes in every run.
 pub(crate) const NODES: usize = 3;
-/// Between two looks at something that is waited for.
+/// The polling interval.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// The machine's clock, microseconds since 1970.

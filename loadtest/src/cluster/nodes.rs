@@ -15,9 +15,9 @@ use super::client::Holder;
 use super::{CHECK_EVERY, NODES, clock, http};
 use crate::peers::PeerError;
 
-/// For a healthy node to be ready, and for one to stop in good order.
+/// The timeout for a healthy node to become ready, or to stop gracefully.
 const READY_OR_STOPPED_WITHIN: Duration = Duration::from_secs(60);
-/// Seconds that one command may take: a node that is stopped answers nothing.
+/// The timeout of one command, in seconds. A paused node never responds.
 const COMMAND_S: &str = "15";
 
 /// One node, whether its process runs or not.
@@ -27,12 +27,12 @@ pub(crate) struct Node {
     pub(crate) data: String,
     pub(crate) admin: String,
     peer: String,
-    /// The `tollbook` that it runs.
+    /// The `tollbook` binary that the node runs.
     program: Mutex<PathBuf>,
     child: Mutex<Option<Child>>,
 }
 
-/// Ports that were free a moment ago: a node keeps its own through restarts.
+/// Ports that were free when they were chosen. A node keeps its ports across restarts.
 #[derive(Debug)]
 pub(crate) struct Ports {
     data: u16,
@@ -41,7 +41,7 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// One set a node.
+    /// Chooses a set of ports for each node.
     pub(crate) fn free() -> std::io::Result<[Self; NODES]> {
         let mut held = Vec::new();
         let mut one = || {
@@ -67,13 +67,13 @@ fn name(place: usize) -> String {
     format!("node-{}", place + 1)
 }
 
-/// The directory of a node.
+/// A node's data directory.
 pub(crate) fn dir(home: &Path, place: usize) -> PathBuf {
     home.join(name(place))
 }
 
-/// One node that begins the cluster; the others join it and are given votes, all by one program.
-/// Each tells its peers the address that `advertised` gives for its place.
+/// Starts a cluster from one binary. The first node initializes it, and the others join and are
+/// promoted to voters. Each node advertises the address that `advertised` returns for its index.
 pub(crate) fn start(
     home: &Path,
     ports: &[Ports],
@@ -99,8 +99,8 @@ pub(crate) fn start(
     Ok(nodes)
 }
 
-/// A node's directory: it begins a cluster, or joins the one of `first`. Its process is not
-/// started.
+/// Creates a node's data directory, by `init` or by joining the cluster of `first`. Does not start
+/// the process.
 pub(crate) fn make(
     home: &Path,
     place: usize,
@@ -136,7 +136,7 @@ pub(crate) fn make(
     Ok(node)
 }
 
-/// Who leads, as the first node that answers says.
+/// The index of the leader, according to the first node that responds.
 pub(crate) fn leader(nodes: &[Node]) -> Option<usize> {
     let status = nodes.iter().find_map(|node| {
         let status = node.command(&["cluster", "status", "--output", "json"]);
@@ -161,7 +161,7 @@ impl Node {
             .map_err(late)
     }
 
-    /// Runs another program from its next start on.
+    /// Sets the binary that the node runs from its next start.
     pub(crate) fn change_program(&self, program: &Path) {
         program.clone_into(&mut self.program.lock());
     }
@@ -170,7 +170,8 @@ impl Node {
         self.program.lock().clone()
     }
 
-    /// Starts the process; the channel says when it is ready. Its log goes beside its directory.
+    /// Starts the process. The channel signals readiness. The process log is written next to the
+    /// data directory.
     pub(crate) fn serve(&self) -> Result<Receiver<()>, PeerError> {
         let mut child = Command::new(self.program())
             .args(["serve", "--dir"])
@@ -188,7 +189,7 @@ impl Node {
         std::thread::spawn(move || {
             for line in BufReader::new(said).lines().map_while(Result::ok) {
                 if line.starts_with("ready ") {
-                    // Nobody may wait for it: a restart is left to itself.
+                    // The receiver may be gone, since not every caller waits for a restart.
                     tell.try_send(()).ok();
                 }
                 drop(writeln!(log, "{line}"));
@@ -200,7 +201,7 @@ impl Node {
         Ok(ready)
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL and waits for the process.
     pub(crate) fn kill(&self) -> Result<(), PeerError> {
         if let Some(mut child) = self.child().take() {
             child.kill()?;
@@ -212,7 +213,7 @@ impl Node {
 
     /// Sends a signal by its name.
     pub(crate) fn signal(&self, signal: &str) -> Result<(), PeerError> {
-        // Of one that has ended the number may be another process's by now.
+        // The PID of an exited process may have been reused.
         if let Some(child) = &mut *self.child()
             && child.try_wait()?.is_none()
         {
@@ -222,24 +223,26 @@ impl Node {
         Ok(())
     }
 
-    /// Its process, if it runs.
+    /// The PID, if the process was started and has not been stopped.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child().as_ref().map(Child::id)
     }
 
-    /// Whether a process that should run has ended by itself, and how.
+    /// Describes the exit, if the process has exited unexpectedly.
     pub(crate) fn ended(&self) -> Option<String> {
         let mut child = self.child();
         let status = child.as_mut()?.try_wait().ok()??;
         Some(format!("{} ended by itself: {status}", self.name))
     }
 
-    /// Why it should get no calls, as it says itself; nothing where it does not answer.
+    /// The body of `/readyz`, which says why the node is not ready. Empty if the node does not
+    /// respond.
     pub(crate) fn unready(&self) -> String {
         http::get(&self.admin, "/readyz").unwrap_or_default()
     }
 
-    /// Waits for the end after SIGTERM; how it went, if not well.
+    /// Waits for the process to exit after SIGTERM. Returns a description if the exit was not
+    /// clean.
     pub(crate) fn wait(&self) -> Result<Option<String>, PeerError> {
         let Some(mut child) = self.child().take() else {
             return Ok(None);
@@ -257,12 +260,12 @@ impl Node {
         Ok(Some(format!("{} did not end after SIGTERM", self.name)))
     }
 
-    /// Makes a grant and gives its holder.
+    /// Creates a grant for the witness server.
     pub(crate) fn grant(&self, label: &str, policy: &str) -> Result<Holder, PeerError> {
         self.grant_for(label, "witness", policy)
     }
 
-    /// The same for another server.
+    /// Creates a grant for `server`.
     pub(crate) fn grant_for(
         &self,
         label: &str,
@@ -277,7 +280,7 @@ impl Node {
         Ok(Holder::new(label.to_owned(), text("endpoint"), token))
     }
 
-    /// Runs `tollbook` on this node's directory.
+    /// Runs `tollbook` on this node's data directory.
     pub(crate) fn command(&self, words: &[&str]) -> Result<String, PeerError> {
         let done = Command::new("timeout")
             .arg(COMMAND_S)
@@ -305,12 +308,12 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // Only where a run was given up; else the process was waited for.
+        // Only has an effect if the run was aborted. Otherwise the process has already exited.
         drop(self.kill());
     }
 }
 
-/// A file that need not survive anything.
+/// Writes a temporary file, without syncing it.
 pub(crate) fn scratch(file: &Path, text: &str) -> std::io::Result<()> {
     std::fs::write(file, text)
 }

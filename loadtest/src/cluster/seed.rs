@@ -1,11 +1,11 @@
-//! Numbers from a seed: `SplitMix64`, so that a run's faults are the same on every machine.
+//! A seeded `SplitMix64` generator, so that a run's faults are the same on every machine.
 
-/// A stream of numbers; what draws from a stream of its own does not disturb the others.
+/// A random number stream. Drawing from one stream does not affect the others.
 #[derive(Clone, Debug)]
 pub(crate) struct Seed(u64);
 
 impl Seed {
-    /// The stream number `stream` of a run's seed.
+    /// Derives stream number `stream` from a run's seed.
     pub(crate) fn stream(seed: u64, stream: u64) -> Self {
         let mut mixed = Self(seed ^ stream.wrapping_mul(0xD1B5_4A32_D192_ED03));
         mixed.next();
@@ -20,19 +20,19 @@ impl Seed {
         z ^ (z >> 31)
     }
 
-    /// One of `0..count`; 0 of none.
+    /// A number in `0..count`, or 0 if `count` is 0.
     pub(crate) fn below(&mut self, count: usize) -> usize {
         let count = u64::try_from(count).unwrap_or(u64::MAX).max(1);
         usize::try_from(self.next() % count).unwrap_or_default()
     }
 
-    /// A number from `low` to `high`.
+    /// A number in `low..=high`.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         let span = high.saturating_sub(low).saturating_add(1);
         low.saturating_add(self.next() % span)
     }
 
-    /// True `percent` times in a hundred.
+    /// Returns true with a probability of `percent` percent.
     pub(crate) fn chance(&mut self, percent: u64) -> bool {
         self.between(0, 99) < percent
     }

@@ -1,4 +1,4 @@
-//! The server behind the gate: an MCP server that does nothing but note which calls reached it.
+//! The witness: an upstream MCP server that only records which calls reached it.
 
 use std::io::{BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -14,27 +14,27 @@ use super::{http, now_us};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seen {
     pub(crate) number: u64,
-    /// By the machine's clock, which is the nodes' clock too.
+    /// The arrival time by the machine's clock, which the nodes also use.
     pub(crate) at_us: u64,
 }
 
-/// The keys that came with a call.
+/// The `X-Key*` header values that came with a call.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
     pub(crate) call: Seen,
     pub(crate) keys: Vec<String>,
 }
 
-/// What it notes.
+/// The witness's observations.
 #[derive(Debug, Default)]
 struct Noted {
     seen: Vec<Seen>,
     keys: Vec<Keys>,
-    /// Each call's number and the exact text of its arguments, once asked for.
+    /// Each call's number and the exact text of its arguments. `None` until recording is enabled.
     arguments: Option<Vec<(u64, String)>>,
 }
 
-/// As much of a request as it answers.
+/// The parts of a request that are needed to respond.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Request<'a> {
@@ -58,13 +58,13 @@ struct Arguments {
     number: u64,
 }
 
-/// What all results have.
+/// The fields that all results share.
 const REST: &str = concat!(
     r#""resultType":"complete","_meta":{"io.modelcontextprotocol/serverInfo":"#,
     r#"{"name":"witness","version":"1"}}"#,
 );
 
-/// It runs until the process ends.
+/// The witness server, which runs until the process exits.
 pub(crate) struct Witness {
     pub(crate) url: String,
     noted: Arc<Mutex<Noted>>,
@@ -79,7 +79,7 @@ impl Witness {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let noted = Arc::clone(&noted);
-                // A gate that is killed breaks the connection; there is nobody to tell.
+                // Ignore errors: killing a gateway breaks its connections.
                 std::thread::spawn(move || drop(serve(stream, &noted)));
             }
         });
@@ -91,17 +91,17 @@ impl Witness {
         self.noted.lock().seen.clone()
     }
 
-    /// From now on, notes the arguments of each call.
+    /// Starts recording the arguments of each call.
     pub(crate) fn note_arguments(&self) {
         self.noted.lock().arguments.get_or_insert_default();
     }
 
-    /// Each noted call's number and the exact text of its arguments.
+    /// Each recorded call's number and the exact text of its arguments.
     pub(crate) fn arguments(&self) -> Vec<(u64, String)> {
         self.noted.lock().arguments.clone().unwrap_or_default()
     }
 
-    /// The keys that came with them, for those that had any; they are forgotten here.
+    /// Returns and clears the keys of the calls that had any.
     pub(crate) fn take_keys(&self) -> Vec<Keys> {
         std::mem::take(&mut self.noted.lock().keys)
     }

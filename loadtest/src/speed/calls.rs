@@ -1,4 +1,4 @@
-//! Whole calls through one gate beside puts to one etcd, both over HTTP/1.1 with JSON.
+//! Compares complete calls through one gateway with puts to one etcd, both as JSON over HTTP/1.1.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use super::table::{Row, ratio};
 use crate::peers::PeerError;
 
 const CALLERS: usize = 64;
-/// Turns of each; the median counts.
+/// Rounds for each system. The median counts.
 const TURNS: usize = 5;
 
 pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
@@ -44,7 +44,7 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
     ])
 }
 
-/// How many were served.
+/// Runs the load for `time` and returns the number of calls served.
 fn calls(gates: &Gates, time: Duration) -> Result<u64, PeerError> {
     let load = Load {
         begin: Instant::now(),

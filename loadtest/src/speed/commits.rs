@@ -1,4 +1,4 @@
-//! Durable decisions beside durable puts: the same disk, the same machine, in turns.
+//! Compares durable decisions with etcd's durable puts, alternating on the same machine and disk.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -12,14 +12,14 @@ use super::gates::Gates;
 use super::table::{Row, millis, ratio, spread};
 use crate::peers::PeerError;
 
-/// Turns of each; the median counts.
+/// Rounds for each system. The median counts.
 const TURNS: usize = 5;
 const CLIENTS: [usize; 2] = [64, 1024];
 
-/// Nodes that commit within their own processes.
+/// Nodes that generate commits in-process. See the `member` module.
 pub(super) struct Members {
     children: Vec<(Child, ChildStdin, BufReader<ChildStdout>)>,
-    /// Their directories.
+    /// The nodes' data directories.
     pub(super) gates: Gates,
 }
 
@@ -45,19 +45,19 @@ impl Members {
             children.push((child, input, BufReader::new(output)));
         }
         for (_, _, output) in &mut children {
-            // That it is ready.
+            // Wait for its `ready` line.
             read(output)?;
         }
         Ok(Self { children, gates })
     }
 
-    /// Says the same to all at once, and gives each one's answer.
+    /// Sends a line to all members at once and returns their responses.
     pub(super) fn ask(&mut self, line: &str) -> Result<Vec<Value>, PeerError> {
         self.tell(line)?;
         self.answers()
     }
 
-    /// Gives the state so many rows more.
+    /// Adds `rows` rows to the state.
     pub(super) fn fill(&mut self, rows: u64) -> Result<(), PeerError> {
         let (_, input, output) = self
             .children
@@ -67,7 +67,7 @@ impl Members {
         read(output).map(drop)
     }
 
-    /// Says the same to all. Their answers must be read before they are asked again.
+    /// Sends a line to all members. Read their responses before sending another.
     pub(super) fn tell(&mut self, line: &str) -> Result<(), PeerError> {
         for (_, input, _) in &mut self.children {
             writeln!(input, "{line}")?;
@@ -80,7 +80,7 @@ impl Members {
         answers.collect()
     }
 
-    /// Says the same to one after the other.
+    /// Sends a line to one member at a time and returns their responses.
     fn ask_in_turn(&mut self, line: &str) -> Result<Vec<Value>, PeerError> {
         let answers = self.children.iter_mut().map(|(_, input, output)| {
             writeln!(input, "{line}")?;
@@ -99,14 +99,14 @@ fn read(output: &mut BufReader<ChildStdout>) -> Result<Value, PeerError> {
 impl Drop for Members {
     fn drop(&mut self) {
         for (child, _, _) in &mut self.children {
-            // What they hold goes with the run.
+            // Their data is discarded after the run.
             drop(child.kill());
             drop(child.wait());
         }
     }
 }
 
-/// What one turn came to: how many a second, and how long half of them and 99 of 100 took at most.
+/// The results of one round: operations per second, and p50 and p99 latency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Turn {
     rate: u64,
@@ -125,7 +125,7 @@ impl Turn {
     }
 }
 
-/// One node beside one etcd, then three beside three.
+/// Compares one node with one etcd member, then three with three.
 pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
     let mut rows = Vec::new();
     for count in [1, 3] {
@@ -145,7 +145,7 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
     Ok(rows)
 }
 
-/// What 64 clients at three nodes come to, beside those at three etcd.
+/// Compares three nodes with three etcd members, at 64 clients.
 pub(super) fn three(seconds: u64) -> Result<Row, PeerError> {
     let home = TempDir::with_prefix("tollbook-etcd-")?;
     let etcd = Etcd::start(home.path(), 3)?;
@@ -160,7 +160,7 @@ pub(super) fn three(seconds: u64) -> Result<Row, PeerError> {
     ))
 }
 
-/// Medians of both, driven in turns.
+/// Measures both systems alternately and returns their medians.
 fn turns(
     (members, count): (&mut Members, usize),
     etcd: &Etcd,
@@ -230,7 +230,8 @@ fn median(mut turns: Vec<Turn>) -> Turn {
     turns.get(turns.len() / 2).copied().unwrap_or_default()
 }
 
-/// A lone decision's commit beside what it cannot do without, at each of three nodes.
+/// At each of three nodes, compares one commit's latency with its lower bound: sync plus round
+/// trip.
 pub(super) fn light(seconds: u64) -> Result<Vec<Row>, PeerError> {
     println!("\na decision at a time, 100 a second, at each of three nodes in turn");
     let mut members = Members::start(3)?;

@@ -1,4 +1,4 @@
-//! What the most credentials that there may be cost a node: time to start, and memory.
+//! Measures a node's startup time and memory with the maximum number of credentials.
 
 use std::io::{BufReader, Write as _};
 use std::net::TcpStream;
@@ -14,7 +14,7 @@ use crate::cluster::nodes::{self, Node, Ports};
 use crate::peers::{PeerError, program};
 
 const CREDENTIALS: usize = 10_000;
-/// After a start, before a node's memory is looked at.
+/// The wait between starting a node and measuring its memory.
 const IDLE_FOR: Duration = Duration::from_secs(1);
 
 pub(super) fn run() -> Result<[Row; 2], PeerError> {
@@ -47,7 +47,7 @@ pub(super) fn run() -> Result<[Row; 2], PeerError> {
     ])
 }
 
-/// Medians of five starts: microseconds until the node is ready, and KiB that it holds.
+/// The medians of five starts: microseconds until ready, and resident memory in KiB.
 fn starts(node: &Node) -> Result<(u64, u64), PeerError> {
     let (mut times, mut sizes) = ([0; 5], [0; 5]);
     for (time, size) in times.iter_mut().zip(&mut sizes) {

@@ -1,5 +1,4 @@
-//! How many calls a second one gate serves, by who calls, what a call carries, and how many rules
-//! it is held against.
+//! Measures one gateway's throughput by number of connections, body size and number of rules.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -12,7 +11,7 @@ use crate::drive::{self, Figures, Target};
 use crate::peers::{Gate, PeerError, Upstream};
 
 const CONNECTIONS: [usize; 6] = [1, 4, 16, 64, 256, 1024];
-/// Bytes of a body, and how they are called.
+/// Body sizes in bytes, with their labels.
 const SIZES: [(usize, &str); 6] = [
     (400, "400 B"),
     (4 << 10, "4 KiB"),
@@ -21,14 +20,14 @@ const SIZES: [(usize, &str); 6] = [
     (256 << 10, "256 KiB"),
     (1 << 20, "1 MiB"),
 ];
-/// A policy holds 100,000 values and keys, and each rule has ten.
+/// A policy can have at most 100,000 values and keys, and each rule has ten.
 const RULES: [usize; 4] = [10, 100, 1_000, 9_990];
-/// Where something else is changed.
+/// The number of connections while another parameter varies.
 const USUAL: usize = 64;
-/// Turns of each; the median counts.
+/// Rounds per measurement. The median counts.
 const TURNS: usize = 5;
 
-/// One picture.
+/// One chart.
 struct Curve {
     file: &'static str,
     title: &'static str,
@@ -94,7 +93,7 @@ pub(super) fn run(seconds: u64, figures: Option<&Path>) -> Result<Vec<Row>, Peer
     Ok(rows)
 }
 
-/// Calls a second, and the time that half of them took at most.
+/// Returns calls per second and p50 latency in microseconds.
 fn measure(target: &Target, connections: usize, time: Duration) -> Result<(u64, u64), PeerError> {
     let mut turns = Vec::new();
     for _ in 0..TURNS {
@@ -109,7 +108,7 @@ fn measure(target: &Target, connections: usize, time: Duration) -> Result<(u64, 
     Ok(turns.get(TURNS / 2).copied().unwrap_or_default())
 }
 
-/// Each call is held against all of them, and none denies it.
+/// A policy with `rules` rules, all of which are evaluated for each call. None denies it.
 fn policy(rules: usize) -> String {
     let mut text = String::new();
     for rule in 0..rules {

@@ -1,4 +1,4 @@
-//! etcd as processes, and puts to it: over gRPC, written by hand on `h2`, or its JSON gateway.
+//! Runs etcd and sends it puts, over gRPC (hand-written on `h2`) or through its JSON gateway.
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -17,21 +17,21 @@ use super::load::since;
 use crate::cluster::{CHECK_EVERY, http};
 use crate::peers::{PeerError, measured, unpacked};
 
-/// Bytes of a put's value: about what the record of a decision has.
+/// The size of a put's value, which is about that of a decision's record.
 pub(super) const VALUE_BYTES: usize = 500;
-/// Connections to each member; clients share them, as etcd's own benchmark has it.
+/// Connections to each member. Clients share them, as in etcd's own benchmark.
 const CONNECTIONS: usize = 16;
 const READY_WITHIN: Duration = Duration::from_secs(30);
 
 /// The members of one cluster.
 pub(super) struct Etcd {
     children: Vec<Child>,
-    /// Where clients reach them.
+    /// The members' client addresses.
     pub(super) addresses: Vec<String>,
 }
 
 impl Etcd {
-    /// Starts `count` members whose data lies below `home`.
+    /// Starts `count` members with their data under `home`.
     pub(super) fn start(home: &Path, count: usize) -> Result<Self, PeerError> {
         let held: Vec<_> = (0..count * 2)
             .map(|_| TcpListener::bind("127.0.0.1:0"))
@@ -90,8 +90,8 @@ impl Etcd {
         Ok(())
     }
 
-    /// Puts over gRPC from `clients` at once, spread over the members, each again when the one
-    /// before is answered. Gives how long each took, in microseconds.
+    /// Sends puts over gRPC in a closed loop, from `clients` clients spread over the members.
+    /// Returns each put's latency in microseconds.
     pub(super) fn puts(&self, clients: usize, time: Duration) -> Result<Vec<u64>, PeerError> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -159,7 +159,7 @@ impl Etcd {
 impl Drop for Etcd {
     fn drop(&mut self) {
         for child in &mut self.children {
-            // Its data goes with the run.
+            // Its data is discarded after the run.
             drop(child.kill());
             drop(child.wait());
         }
@@ -213,7 +213,7 @@ fn message(client: usize) -> Bytes {
         put.push(u8::try_from(length).unwrap_or_default());
         put.extend(value);
     }
-    // Not compressed, then the length.
+    // The gRPC prefix: a zero for "not compressed", then the length.
     let mut framed = vec![0];
     framed.extend(u32::try_from(put.len()).unwrap_or_default().to_be_bytes());
     framed.extend(put);

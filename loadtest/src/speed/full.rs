@@ -1,5 +1,4 @@
-//! As many calls as the machine can do, for long: nobody may stand for election, and memory must
-//! stay where it is.
+//! Sustained maximum load. There must be no elections, and memory must stay flat.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -12,11 +11,10 @@ use super::machine::field;
 use super::table::{Row, quantiles, spread};
 use crate::peers::PeerError;
 
-/// At all nodes together.
+/// The total across all nodes.
 const CALLERS: usize = 96;
-/// Between two looks at the nodes' memory.
 const MEMORY_CHECK_EVERY: Duration = Duration::from_secs(1);
-/// How much more a node may hold at the end than after a fifth of the time, in hundredths.
+/// The allowed memory growth from the second to the last fifth of the run, in percent.
 const GROWTH_MAX: u64 = 10;
 
 pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
@@ -71,7 +69,7 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
     ])
 }
 
-/// What the largest node held, in KiB, second by second.
+/// Samples the largest node's resident memory every second, in KiB.
 fn watch_memory(gates: &Gates, seconds: u64) -> Result<Vec<u64>, PeerError> {
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut held = Vec::new();

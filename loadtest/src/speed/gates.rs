@@ -1,4 +1,4 @@
-//! Nodes that serve, the server behind them, and a grant with a limit that is never reached.
+//! A cluster for benchmarks, its upstream server, and a grant whose limit is never reached.
 
 use tempfile::TempDir;
 
@@ -7,13 +7,13 @@ use crate::cluster::nodes::{self, Node, Ports};
 use crate::cluster::witness::Witness;
 use crate::peers::{PeerError, program};
 
-/// The policy of all grants: a rule to judge and a counter to charge, as real ones have.
+/// The policy of all grants. Like a real one, it has a rule to evaluate and a counter to charge.
 const POLICY: &str = r#"{ "version": "1", "default": "deny", "tools": { "count": {
   "deny_if": [ { "conditions": [ { "path": "args.number", "op": "lt", "value": 0 } ] } ],
   "limits": [ { "counter": "calls", "window": "day", "scope": "grant", "max": 9000000000 } ]
 } } }"#;
 
-/// Name of the grant that callers have.
+/// The name of the clients' grant.
 pub(super) const GRANT: &str = "caller";
 
 /// A cluster that is ready for calls.
@@ -21,12 +21,12 @@ pub(super) struct Gates {
     pub(super) nodes: Vec<Node>,
     pub(super) witness: Witness,
     pub(super) holder: Holder,
-    /// Last: it goes when the nodes have.
+    /// Declared last, so that it is deleted after the nodes are dropped.
     home: TempDir,
 }
 
 impl Gates {
-    /// `count` nodes, one to three.
+    /// Starts `count` nodes, from one to three.
     pub(super) fn start(count: usize) -> Result<Self, PeerError> {
         let home = TempDir::with_prefix("tollbook-speed-")?;
         let witness = Witness::start()?;
@@ -53,7 +53,7 @@ impl Gates {
         })
     }
 
-    /// One more member, which has joined and does not run yet.
+    /// Adds a member that has joined but is not running yet.
     pub(super) fn newcomer(&self) -> Result<Node, PeerError> {
         let [ports, ..] = Ports::free()?;
         let advertised = format!("127.0.0.1:{}", ports.peer);
@@ -67,7 +67,7 @@ impl Gates {
         self.nodes.iter().map(|node| node.data.as_str()).collect()
     }
 
-    /// Who leads; waits for somebody to.
+    /// The index of the leader. Waits for an election if necessary.
     pub(super) fn leader(&self) -> Result<usize, PeerError> {
         let leader = (0..50).find_map(|_| {
             let leader = nodes::leader(&self.nodes);

@@ -1,5 +1,5 @@
-//! A member joins a cluster that is called, and whose state is large: how long until it serves, and
-//! what callers notice of it.
+//! Adds a member to a cluster with a large state under load. Measures how long it takes to serve,
+//! and the impact on calls.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -38,14 +38,14 @@ pub(crate) struct Join {
     within: u64,
 }
 
-/// Commands on their way while the state is filled.
+/// The number of in-flight commands while the state is filled.
 const AT_ONCE: usize = 4096;
-/// Counters of one command.
+/// Counters per command.
 const COUNTERS: u64 = 256;
-/// Later than any window ends that a call has: 2100-01-01.
+/// 2100-01-01, later than the end of any call's window.
 const FAR: u64 = 4_102_444_800_000_000;
 
-/// Runs it; a failure where a target was missed.
+/// Runs the benchmark. Fails if a target was missed.
 pub(crate) fn run(join: &Join) -> Result<ExitCode, PeerError> {
     super::machine::print()?;
     let mut members = Members::start(3)?;
@@ -61,7 +61,7 @@ pub(crate) fn run(join: &Join) -> Result<ExitCode, PeerError> {
     let ready = newcomer.serve_ready().and_then(|()| {
         let end = begin + Duration::from_secs(join.within);
         while Instant::now() < end {
-            // Refused until it has caught up.
+            // Promotion is rejected until the new member has caught up.
             let first = members.gates.nodes.first();
             let promote = ["cluster", "promote", &newcomer.name];
             drop(first.map(|first| first.command(&promote)));
@@ -173,7 +173,7 @@ fn counters(grant: GrantId, part: u64) -> Command {
     }
 }
 
-/// So many calls a second, each begun when it is due, whatever became of those before.
+/// Runs an open loop: starts `rate` calls per second, regardless of earlier calls.
 pub(super) async fn steady(node: &Arc<Node>, rate: u64, seconds: u64) -> Result<String, PeerError> {
     let template = Arc::new(intent(node)?);
     let mut under_way = JoinSet::new();

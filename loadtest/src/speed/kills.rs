@@ -1,4 +1,4 @@
-//! The leader is killed under load: how long until calls at the others succeed again.
+//! Kills the leader under load and measures how long until calls succeed again at the other nodes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -10,18 +10,18 @@ use crate::cluster::CHECK_EVERY;
 use crate::cluster::seed::Seed;
 use crate::peers::PeerError;
 
-/// Between two calls at one node.
+/// The interval between calls at one node.
 const CALL_EVERY: Duration = Duration::from_millis(5);
-/// More than are due at one node while nobody leads.
+/// More than the number of calls that become due at one node during an election.
 const CALLERS: usize = 400;
-/// After a kill: longer than any election should take.
+/// How long to watch after a kill. Longer than any election should take.
 const WATCHED_FOR: Duration = Duration::from_secs(4);
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const TARGET_US: u64 = 1_500_000;
 
-/// What one kill came to.
+/// The results of one kill.
 struct Killed {
-    /// Until both others had served a call that was due after the leader's death.
+    /// The time until both other nodes had served a call that was due after the leader died.
     back_us: u64,
     refused: usize,
     unknown: usize,
@@ -30,7 +30,7 @@ struct Killed {
 pub(super) fn run(kills: usize) -> Result<Vec<Row>, PeerError> {
     println!("\n{kills} kills of the leader, 200 calls a second at each of the others");
     let gates = Gates::start(3)?;
-    // The moment within a heartbeat is drawn.
+    // Randomizes where in the heartbeat interval the kill happens.
     let mut seed = Seed::stream(1, 1);
     let mut times = Vec::new();
     let (mut refused, mut unknown) = (0, 0);
@@ -107,7 +107,7 @@ fn kill(gates: &Gates, leader: usize, calm: Duration) -> Result<Killed, PeerErro
     node.serve()?
         .recv_timeout(READY_WITHIN)
         .map_err(|_| PeerError::new("a killed node did not come back".into()))?;
-    // Its peers hear it before it is the next leader's turn.
+    // Let the peers hear from the restarted node before the next leader is killed.
     std::thread::sleep(CHECK_EVERY);
     let back = |samples: &Vec<Sample>| {
         let served = samples
@@ -120,7 +120,7 @@ fn kill(gates: &Gates, leader: usize, calm: Duration) -> Result<Killed, PeerErro
     let back_us = backs.and_then(|backs| backs.into_iter().max());
     let all = samples.concat();
     Ok(Killed {
-        // Never within the time that was watched: as long as can be said.
+        // No recovery within the watched time: report the maximum.
         back_us: back_us.unwrap_or(u64::MAX),
         refused: count(&all, End::Refused),
         unknown: count(&all, End::Unknown),

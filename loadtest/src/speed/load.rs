@@ -1,52 +1,52 @@
-//! Calls at a steady pace, whatever becomes of the ones before: a call's time runs from when it was
-//! due, so that a stall is felt by all who would have called meanwhile.
+//! An open-loop load generator. Latency is measured from the time a call was due, so that a stall
+//! counts against every call that it delays.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::cluster::client::{CallAnswer, Holder, Line};
 
-/// For a call to come to an end, over all its tries.
+/// The timeout of a call, including retries.
 const CALL_ENDED_WITHIN: Duration = Duration::from_secs(30);
-/// After all nodes refused, before the first is asked again.
+/// The pause before retrying, after all nodes rejected a call.
 const NODES_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Numbers of calls: no two of a run share one.
+/// The counter for call numbers, which are unique within a run.
 static CALLS: AtomicU64 = AtomicU64::new(0);
 
 /// How a call ended for its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// Denied, or refused for too long: certainly not carried out.
+    /// Denied, or rejected until the timeout. Certainly not executed.
     Refused,
-    /// The server's reply came.
+    /// The server's response arrived.
     Served,
-    /// It may have run: nobody may simply repeat it.
+    /// May have run, so it is not safe to retry.
     Unknown,
 }
 
-/// One call, in microseconds since the run's begin.
+/// One call. Times are in microseconds since the start of the run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     pub(super) due_us: u64,
-    /// From when it was due until its end was known.
+    /// The time from when the call was due until its result was known.
     pub(super) took_us: u64,
     pub(super) end: End,
 }
 
-/// Who calls whom, and how often.
+/// The parameters of a load.
 pub(super) struct Load<'a> {
     pub(super) begin: Instant,
-    /// Callers have one of these as their own. Where it refuses, they ask the next.
+    /// Each caller prefers one of these addresses, and fails over to the next.
     pub(super) addresses: &'a [&'a str],
     pub(super) holder: &'a Holder,
-    /// Calls under way at most.
+    /// The maximum number of in-flight calls.
     pub(super) callers: usize,
-    /// Between two calls; none: each caller calls again at once.
+    /// The interval between calls. `None` means a closed loop: each caller calls again at once.
     pub(super) every: Option<Duration>,
 }
 
-/// Another call's number.
+/// Allocates a call number.
 pub(super) fn number() -> u64 {
     CALLS.fetch_add(1, Ordering::Relaxed) + 1
 }
@@ -57,7 +57,7 @@ pub(super) fn since(begin: Instant) -> u64 {
 }
 
 impl Load<'_> {
-    /// Calls for so long.
+    /// Calls for `time`.
     pub(super) fn run_for(&self, time: Duration) -> Vec<Sample> {
         let stop = AtomicBool::new(false);
         std::thread::scope(|scope| {
@@ -114,7 +114,7 @@ impl Load<'_> {
         samples
     }
 
-    /// One call, tried again where that is safe.
+    /// Makes one call, retrying when that is safe.
     fn call(&self, lines: &mut [Line]) -> End {
         let end = Instant::now() + CALL_ENDED_WITHIN;
         while Instant::now() < end {
@@ -125,7 +125,8 @@ impl Load<'_> {
                 match line.call(number(), self.holder) {
                     CallAnswer::Done => return End::Served,
                     CallAnswer::Nothing | CallAnswer::Unsettled => return End::Unknown,
-                    // Not carried out, which is what both say. 408: the node hung up just then.
+                    // Both mean that the call was not executed. 408: the node had just closed the
+                    // connection.
                     CallAnswer::Refused(408 | 503) => {}
                     CallAnswer::Denied | CallAnswer::Refused(_) => return End::Refused,
                 }
@@ -136,7 +137,7 @@ impl Load<'_> {
     }
 }
 
-/// How many ended so.
+/// Counts the samples that ended with `end`.
 pub(super) fn count(samples: &[Sample], end: End) -> usize {
     samples.iter().filter(|sample| sample.end == end).count()
 }

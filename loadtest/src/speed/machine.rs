@@ -1,4 +1,4 @@
-//! The machine that figures are of: nobody can compare them without it.
+//! Describes the machine, which is needed to compare results.
 
 use std::fs::File;
 use std::io::Write;
@@ -7,12 +7,12 @@ use std::time::Instant;
 use super::table::{quantiles, spread};
 use crate::peers::PeerError;
 
-/// Syncs that are timed.
+/// The number of syncs to time.
 const SYNCS: usize = 500;
-/// About what a batch of one intent is in the log.
+/// About the size of a Raft entry with one intent.
 const BYTES: usize = 1024;
 
-/// Prints cores, processor, memory, how long the disk takes to sync, and who else is busy.
+/// Prints the cores, CPU model, memory, load average and disk sync latency.
 pub(super) fn print() -> Result<(), PeerError> {
     let cores = std::thread::available_parallelism()?;
     let model = field("/proc/cpuinfo", "model name")?;
@@ -49,7 +49,7 @@ pub(super) fn field(file: &str, name: &str) -> Result<String, PeerError> {
     Ok(value.map_or("?", |(_, value)| value.trim()).to_owned())
 }
 
-/// The memory that a process holds.
+/// A process's resident memory.
 pub(super) fn resident_kib(pid: u32) -> Result<u64, PeerError> {
     let resident = field(&format!("/proc/{pid}/status"), "VmRSS")?;
     resident

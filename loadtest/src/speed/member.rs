@@ -1,5 +1,5 @@
-//! A node whose own process commits decisions: no HTTP, no policy, no server in the way. The parent
-//! says on stdin what to do, one line each, and reads one line of JSON for it.
+//! A node that commits decisions in-process, bypassing HTTP, policies and the upstream server. The
+//! parent writes one command per line to stdin, and reads one line of JSON for each.
 
 use std::fs::File;
 use std::io::Write;
@@ -27,14 +27,14 @@ use super::load::since;
 use super::table::spread;
 use crate::peers::PeerError;
 
-/// Between two decisions at light load.
+/// The interval between decisions at light load.
 const LIGHT_EVERY: Duration = Duration::from_millis(10);
-/// About what a batch of one intent is in the log.
+/// About the size of a Raft entry with one intent.
 const SYNCED_BYTES: usize = 1024;
-/// First byte of a question that no node's program knows: the answer is empty, and at once.
+/// A peer request of a type that no version knows, which gets an immediate empty response.
 const UNKNOWN_QUESTION: &[u8] = &[0xff];
 
-/// Runs the node of a directory until stdin ends.
+/// Runs the node in `dir` until stdin is closed.
 pub(crate) fn serve(dir: &Path) -> Result<(), PeerError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -66,7 +66,7 @@ pub(crate) fn serve(dir: &Path) -> Result<(), PeerError> {
     })
 }
 
-/// `clients` at once, each with its next decision when the one before has its outcome.
+/// Runs `clients` closed loops. Each starts a decision once its previous outcome is committed.
 async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String, PeerError> {
     let template = Arc::new(intent(node)?);
     let (begin, time) = (Instant::now(), Duration::from_secs(seconds));
@@ -93,8 +93,8 @@ async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String,
     )
 }
 
-/// One decision at a time, and beside each what it cannot do without: a sync, and a message's way
-/// to another member and back.
+/// Commits one decision at a time. With each, also times the unavoidable parts: a sync, and a round
+/// trip to another member.
 async fn light(node: &Arc<Node>, seconds: u64) -> Result<String, PeerError> {
     let template = intent(node)?;
     let me = node.cluster.status();
@@ -124,7 +124,7 @@ async fn light(node: &Arc<Node>, seconds: u64) -> Result<String, PeerError> {
     .to_string())
 }
 
-/// Commits an intent, then its outcome; how long the intent took, in microseconds.
+/// Commits an intent, then its outcome. Returns the intent's latency in microseconds.
 pub(super) async fn decide(node: &Node, template: &Intent) -> Result<u64, PeerError> {
     let call = CallId(Uuid::now_v7().into_bytes());
     let mut intent = template.clone();
@@ -152,7 +152,7 @@ pub(super) async fn decide(node: &Node, template: &Intent) -> Result<u64, PeerEr
     Ok(took)
 }
 
-/// What the gate would commit for a call under the grant.
+/// The intent that the gateway would commit for a call under the grant.
 pub(super) fn intent(node: &Node) -> Result<Intent, PeerError> {
     let made = node.cluster.read(|state| {
         let grant = state.grant_by_label(GRANT)?;
@@ -186,7 +186,8 @@ pub(super) fn intent(node: &Node) -> Result<Intent, PeerError> {
     made.ok_or_else(|| PeerError::new("the node knows no such grant".into()))
 }
 
-/// How long a majority of the files takes that are all synced at once: the members share a disk.
+/// Syncs all files at once and returns the time until a majority is done. This models members that
+/// share a disk.
 async fn majority_synced(files: &[Arc<File>]) -> Result<u64, PeerError> {
     let begin = Instant::now();
     let mut under_way = JoinSet::new();

@@ -1,6 +1,6 @@
-//! `loadtest speed`: how fast three real nodes are, and what callers notice when one of them dies,
-//! restarts, or is told that a grant is over. Each part has a cluster of its own; one table in the
-//! end says what was found and what was aimed at.
+//! `loadtest speed`: measures three real nodes, and the impact on clients of a node's death, a
+//! restart or a revocation. Each part has its own cluster. A final table compares the results with
+//! their targets.
 
 #![expect(
     clippy::disallowed_methods,
@@ -94,7 +94,7 @@ enum Part {
     Curves,
 }
 
-/// Runs the parts; a failure where a target was missed.
+/// Runs the selected parts. Fails if a target was missed.
 pub(crate) fn run(speed: &Speed) -> Result<ExitCode, PeerError> {
     machine::print()?;
     let parts = if speed.parts.is_empty() {
@@ -116,7 +116,7 @@ pub(crate) fn run(speed: &Speed) -> Result<ExitCode, PeerError> {
             Part::Sizes => sizes::run(speed.figures.as_deref()),
             Part::Curves => curves::run(speed.seconds, speed.figures.as_deref()),
         };
-        // The others take long: what they found is worth its table.
+        // Continue after an error, so that the other parts' results, which take long, are not lost.
         rows.extend(found.unwrap_or_else(|error| vec![Row::broken(&error)]));
     }
     if let Some((figures, picture)) = speed.figures.as_ref().zip(table::picture(&rows)) {

@@ -1,4 +1,5 @@
-//! What strangers who register clients cost a node: entries of its log, memory, and others' time.
+//! Measures the cost of unauthenticated client registrations: Raft entries, memory and call
+//! latency.
 
 use std::io::{self, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -16,10 +17,10 @@ use crate::peers::{Gate, PeerError, Upstream, program};
 
 const REGISTRATIONS: u32 = 100_000;
 const TURNS: u32 = 10;
-/// Ten times as many as a node takes unless it is told otherwise.
+/// Ten times the rate that a node accepts by default.
 const REGISTER_EVERY: Duration = Duration::from_micros(500);
 const CALL_EVERY: Duration = Duration::from_millis(1);
-/// For the node to sign what setting it up has recorded.
+/// Time for the node to sign the records of the setup.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) fn run() -> Result<[Row; 2], PeerError> {
@@ -91,7 +92,7 @@ fn delay(gate: &Gate, people: &str) -> Result<Row, PeerError> {
     ))
 }
 
-/// Each one must be accepted.
+/// Registers `count` clients, one at each interval `every`. Fails if any is rejected.
 fn register(people: &str, count: u32, every: Duration) -> Result<(), PeerError> {
     let (mut line, begin) = (BufReader::new(TcpStream::connect(people)?), Instant::now());
     for number in 0..count {
@@ -112,7 +113,8 @@ fn register(people: &str, count: u32, every: Duration) -> Result<(), PeerError> 
     Ok(())
 }
 
-/// The name of a provider with metadata and an empty list of keys, which `sign-in apply` asks for.
+/// Starts a mock identity provider and returns its URL. It serves the metadata and the empty key
+/// set that `sso apply` fetches.
 fn provider() -> io::Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let url = format!("http://{}", listener.local_addr()?);

@@ -1,4 +1,4 @@
-//! How long a rehearsal of kept calls takes, and what calls that pass meanwhile notice of it.
+//! Measures how long a replay of stored calls takes, and its impact on concurrent calls.
 
 use std::time::{Duration, Instant};
 
@@ -15,9 +15,9 @@ use crate::peers::{Gate, POLICY, PeerError, Upstream, program};
 
 const CALLS: u64 = 100_000;
 const TURNS: usize = 15;
-/// The command that asks starts on the callers' core, and that is not what is measured.
+/// The replay command starts on the clients' core, so its startup is excluded from the measurement.
 const COMMAND_STARTS_IN: Duration = Duration::from_millis(100);
-/// Shorter than a rehearsal, so that all of its calls meet one.
+/// Shorter than a replay, so that all calls of a turn overlap with one.
 const TURN: Duration = Duration::from_secs(1);
 /// 1,000 calls a second.
 const PACE: (usize, Duration) = (16, Duration::from_millis(1));

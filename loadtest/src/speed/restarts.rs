@@ -1,4 +1,4 @@
-//! What callers notice of a leader's death and of all three nodes restarted in turn, in good order.
+//! Measures the impact on clients of a killed leader and of graceful rolling restarts.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,21 +13,21 @@ use super::table::{Row, millis, quantiles, spread};
 use crate::cluster::nodes::Node;
 use crate::peers::PeerError;
 
-/// Between two calls, at all nodes together.
+/// The interval between calls, across all nodes.
 const CALL_EVERY: Duration = Duration::from_millis(2);
 const CALLERS: usize = 600;
-/// Without any event.
+/// The quiet period between events.
 const CALM_FOR: Duration = Duration::from_secs(3);
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const SECOND_US: u64 = 1_000_000;
-/// Events of the kill and the first restart.
+/// The number of events in the kill and the first rolling restart.
 const SHOWN: usize = 6;
-/// Calls that share a point of the figure's curves were due within this time.
+/// The width of one time bucket in the chart.
 const POINT_US: u64 = 100_000;
 
 /// Something that happened to a node.
 struct Event {
-    /// Since the run began.
+    /// Microseconds since the start of the run.
     at_us: u64,
     label: String,
 }
@@ -55,9 +55,9 @@ pub(super) fn run(rounds: usize, figures: Option<&Path>) -> Result<Vec<Row>, Pee
         println!("  {:>8}  {}", millis(event.at_us), event.label);
     }
     if let Some(figures) = figures {
-        // Of the restarts the first is enough to see.
+        // The chart only needs the first rolling restart.
         let shown = events.get(..SHOWN).unwrap_or(&events);
-        // `all back` would stand on the others' names.
+        // Omit `all back`, whose label would overlap the others.
         let shown = shown.split_last().map_or(shown, |(_, named)| named);
         let end = shown.last().map_or(0, |last| last.at_us) + 2 * SECOND_US;
         std::fs::create_dir_all(figures)?;
@@ -67,7 +67,7 @@ pub(super) fn run(rounds: usize, figures: Option<&Path>) -> Result<Vec<Row>, Pee
     Ok(rows(rounds, &events, &samples))
 }
 
-/// What half of the calls of each moment stay within, and the slowest of them.
+/// Charts the median and maximum latency over time.
 fn figure<'s>(samples: impl Iterator<Item = &'s Sample>, events: &[Event]) -> String {
     let mut points: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for sample in samples {
@@ -102,7 +102,7 @@ fn figure<'s>(samples: impl Iterator<Item = &'s Sample>, events: &[Event]) -> St
     chart::svg(title, Across::Time, &curves, &events.collect::<Vec<_>>())
 }
 
-/// All that happens to the nodes, and when.
+/// Kills the leader, performs the rolling restarts, and returns the events.
 fn befall(gates: &Gates, rounds: usize, begin: Instant) -> Result<Vec<Event>, PeerError> {
     let mut events = Vec::new();
     let mut note = |label: String| {
@@ -140,7 +140,7 @@ fn ready(node: &Node) -> Result<(), PeerError> {
 
 fn rows(rounds: usize, events: &[Event], samples: &[Sample]) -> Vec<Row> {
     let at = |event: Option<&Event>| event.map_or(0, |event| event.at_us);
-    // The third event is the first restart's; the calm before it belongs to the kill.
+    // The third event is the first restart. All earlier samples count towards the kill.
     let restart_us = at(events.get(2));
     let (killed, restarted): (Vec<Sample>, Vec<Sample>) = samples
         .iter()

@@ -17,16 +17,16 @@ use crate::cluster::client::{CallAnswer, Holder, Line};
 use crate::cluster::seed::Seed;
 use crate::peers::PeerError;
 
-/// Between two calls of those that have nothing to do with it.
+/// The interval between background calls, which use another grant.
 const CALL_EVERY: Duration = Duration::from_millis(4);
 const CALLERS: usize = 64;
-/// Calls with the grant at each node that begin after the acknowledgement.
+/// The number of calls to start at each node after the revocation is acknowledged.
 const CALLS_AFTER: usize = 3;
 
 /// Calls with revoked grants.
 #[derive(Default)]
 struct After {
-    /// By number.
+    /// The calls' numbers.
     calls: HashSet<u64>,
     served: usize,
 }
@@ -118,7 +118,8 @@ fn revoke_all(gates: &Gates, revokes: usize) -> Result<(Vec<u64>, After), PeerEr
     Ok((times, after))
 }
 
-/// Calls until the revocation is acknowledged, and a few times more; those are what it gives back.
+/// Calls until the revocation is acknowledged, then a few more times. Returns only the latter
+/// calls.
 fn call(mut line: Line, holder: &Holder, acknowledged: &AtomicBool) -> Vec<(u64, CallAnswer)> {
     let mut after = Vec::new();
     while after.len() < CALLS_AFTER {

@@ -1,5 +1,5 @@
-//! What the gate adds to a call: by the protocol's revision, and by how much the call carries.
-//! Calls go directly and through the gate in turns, one at a time.
+//! Measures the latency that the gateway adds, by protocol version and argument size. Direct and
+//! proxied calls alternate, one at a time.
 
 use std::io::{BufReader, Write as _};
 use std::net::TcpStream;
@@ -15,17 +15,17 @@ use crate::cluster::http;
 use crate::peers::PeerError;
 
 const REVISIONS: [&str; 4] = ["2025-03-26", "2025-06-18", "2025-11-25", "2026-07-28"];
-/// Bytes of the argument, and how they are called.
+/// Argument sizes in bytes, with their labels.
 const SIZES: [(usize, &str); 4] = [
     (100, "100 B"),
     (4 << 10, "4 KiB"),
     (64 << 10, "64 KiB"),
     (512 << 10, "512 KiB"),
 ];
-/// Calls of each kind, each way.
+/// The number of direct calls, and of proxied calls, for each version and size.
 const CALLS: usize = 400;
 
-/// One connection to one end.
+/// A connection to the gateway or directly to the server.
 struct Line {
     reader: BufReader<TcpStream>,
     address: String,
@@ -85,7 +85,7 @@ impl Line {
         })
     }
 
-    /// Microseconds from the first byte of the request to the last of the answer.
+    /// Microseconds from the first byte of the request to the last byte of the response.
     fn call(&mut self, revision: &str, bytes: usize) -> Result<u64, PeerError> {
         let is_modern = revision == "2026-07-28";
         let (mut meta, mut mirrors) = (String::new(), "");

@@ -1,5 +1,5 @@
-//! One gate and many who hold on to it: streams that say nothing, connections that ask nothing, and
-//! clients that send a byte a second.
+//! Measures one gateway with many long-lived connections: idle streams, idle connections, and
+//! clients that send one byte per second.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -24,7 +24,7 @@ const IDLE: usize = 10_000;
 const SLOW: usize = 5_000;
 /// How long a well-behaved client is watched.
 const WATCHED_FOR: Duration = Duration::from_secs(10);
-/// Room for all of them in the node's own bounds.
+/// Raises the node's system limits to allow all these connections.
 const LIMITS: &str = "\n[limits]\nconnections = 20000\nupstream_connections = 2000\n";
 const ALLOW: &str = r#"{ "version": "1", "default": "allow" }"#;
 
@@ -48,7 +48,7 @@ pub(super) fn run() -> Result<Vec<Row>, PeerError> {
     let url = format!("http://{}/mcp", listener.local_addr()?);
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            // Whoever hangs up ends it.
+            // The thread ends when either side closes the connection.
             std::thread::spawn(move || drop(talk(stream)));
         }
     });
@@ -65,7 +65,7 @@ pub(super) fn run() -> Result<Vec<Row>, PeerError> {
     ])
 }
 
-/// A server that streams: events that say when they were sent, and GET streams without any.
+/// A streaming server. A call's event carries its send time. GET streams stay silent.
 fn talk(stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream);
@@ -75,7 +75,7 @@ fn talk(stream: TcpStream) -> std::io::Result<()> {
         let stream = reader.get_mut();
         if request.first.starts_with("GET ") {
             stream.write_all(events.as_bytes())?;
-            // Until the gate hangs up.
+            // Block until the gateway disconnects.
             return stream.read_exact(&mut [0]);
         }
         if request
@@ -90,7 +90,7 @@ fn talk(stream: TcpStream) -> std::io::Result<()> {
             continue;
         }
         stream.write_all(events.as_bytes())?;
-        // Apart from the head, as an event that comes later.
+        // Send the event separately from the headers, like a later event.
         std::thread::sleep(Duration::from_millis(2));
         write!(stream, ": sent {}\n\n", now_us())?;
         std::thread::sleep(Duration::from_millis(2));
@@ -108,7 +108,7 @@ fn first_event(node: &Node, holder: &Holder) -> Result<Row, PeerError> {
             .write_all(request("POST", node, holder, None, call).as_bytes())?;
         let mut text = String::new();
         let mut sent = None;
-        // To the end of the chunked body.
+        // Read to the end of the chunked body.
         while text != "0\r\n" {
             text.clear();
             if line.read_line(&mut text)? == 0 {
@@ -203,7 +203,7 @@ fn slow_senders(node: &Node, gates: &Gates) -> Result<Row, PeerError> {
         scope.spawn(|| {
             for letter in "POST /mcp/ HTTP/1.1\r\nHost: slow".bytes().cycle() {
                 for stream in &mut slow {
-                    // The gate gives them up one by one.
+                    // Writes fail as the gateway closes these connections.
                     drop(stream.write_all(&[letter]));
                 }
                 if stop.load(Ordering::Relaxed) {

@@ -1,4 +1,4 @@
-//! What was found beside what was aimed at.
+//! Formats the results and their targets.
 
 use std::process::ExitCode;
 
@@ -13,14 +13,14 @@ pub(super) struct Row {
     what: String,
     found: String,
     target: String,
-    /// None: there is no target.
+    /// `None` if there is no target.
     met: Option<bool>,
-    /// A name for the picture, and hundredths of what etcd did.
+    /// A chart label, and the rate as a percentage of etcd's.
     beside_etcd: Option<(String, u64)>,
 }
 
 impl Row {
-    /// A figure with a target.
+    /// A result with a target.
     pub(super) fn aimed(what: &str, found: String, target: &str, met: bool) -> Self {
         Self {
             what: what.to_owned(),
@@ -31,18 +31,18 @@ impl Row {
         }
     }
 
-    /// For the picture: `ours` a second where etcd did `theirs`.
+    /// Adds the rates per second of Tollbook (`ours`) and etcd (`theirs`), for the chart.
     pub(super) fn beside_etcd(mut self, name: String, ours: u64, theirs: u64) -> Self {
         self.beside_etcd = Some((name, ours.saturating_mul(100) / theirs.max(1)));
         self
     }
 
-    /// A part that came to no end.
+    /// A row for a part that failed with an error.
     pub(super) fn broken(error: &PeerError) -> Self {
         Self::aimed("broke off", error.to_string(), "", false)
     }
 
-    /// A figure that nothing was asked of.
+    /// A result without a target.
     pub(super) fn plain(what: &str, found: String) -> Self {
         Self {
             what: what.to_owned(),
@@ -54,7 +54,7 @@ impl Row {
     }
 }
 
-/// Prints the rows as Markdown; a failure where one missed its target.
+/// Prints the rows as Markdown. Fails if any row missed its target.
 pub(super) fn print(rows: &[Row]) -> ExitCode {
     println!("\n| | found | aimed at | |\n|---|---|---|---|");
     for row in rows {
@@ -72,7 +72,7 @@ pub(super) fn print(rows: &[Row]) -> ExitCode {
     }
 }
 
-/// Bars of the rows that have a figure of etcd's beside them; none if there is no such row.
+/// Charts the rows that are compared with etcd. Returns `None` if there are none.
 pub(super) fn picture(rows: &[Row]) -> Option<String> {
     let figures = rows.iter().filter_map(|row| row.beside_etcd.as_ref());
     let mut bars: Vec<_> = figures
@@ -96,7 +96,7 @@ pub(super) fn picture(rows: &[Row]) -> Option<String> {
     Some(chart::svg(title, LABELS, &bars))
 }
 
-/// Microseconds up to ten minutes.
+/// Builds a histogram of microseconds, up to ten minutes.
 pub(super) fn spread(micros: impl IntoIterator<Item = u64>) -> Histogram<u64> {
     let mut spread = Histogram::new_with_bounds(1, 600_000_000, 3).expect("the bounds are valid");
     for one in micros {
@@ -105,7 +105,7 @@ pub(super) fn spread(micros: impl IntoIterator<Item = u64>) -> Histogram<u64> {
     spread
 }
 
-/// Half of the values, 99 of 100, and the largest.
+/// Formats p50, p99 and the maximum.
 pub(super) fn quantiles(spread: &Histogram<u64>) -> String {
     let at = |quantile| millis(spread.value_at_quantile(quantile));
     format!(
@@ -116,7 +116,7 @@ pub(super) fn quantiles(spread: &Histogram<u64>) -> String {
     )
 }
 
-/// Three digits are enough.
+/// Formats a duration with about three significant digits.
 pub(super) fn millis(micros: u64) -> String {
     let (whole, rest) = (micros / 1_000, micros % 1_000);
     match whole {
@@ -127,7 +127,7 @@ pub(super) fn millis(micros: u64) -> String {
     }
 }
 
-/// One figure over another, with two digits behind the point.
+/// Formats `one / other` with two decimal places.
 pub(super) fn ratio(one: u64, other: u64) -> String {
     let hundredths = one.saturating_mul(100) / other.max(1);
     format!("{}.{:02}", hundredths / 100, hundredths % 100)

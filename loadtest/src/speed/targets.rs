@@ -1,8 +1,8 @@
 //! `loadtest targets`: what verification, credentials, commits, registrations, tool control and
 //! policy replay cost, each with its target.
 //!
-//! Whoever is measured has a core alone, and callers and servers share another, so that nobody's
-//! figures rest on what the others leave. All are driven in turns within one run; medians count.
+//! The measured process has its own core, and clients and servers share the rest, so that they do
+//! not compete for CPU time. Alternatives are measured alternately in one run, and medians count.
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -18,7 +18,7 @@ use super::{commits, credentials, load::since, registrations, rehearsal, tools};
 use crate::peers::{self, PeerError};
 
 const CONNECTIONS: usize = 64;
-/// Records of the log that is verified, of half a kilobyte each.
+/// The number of records in the audit log to verify, each about 500 bytes.
 const VERIFIED_RECORDS: &str = "400000";
 
 /// What single features cost, each with its target
@@ -35,7 +35,8 @@ pub(crate) struct Targets {
     tools: bool,
 }
 
-/// Prints the table. A missed target is a finding and no failure: it rests on the machine, too.
+/// Prints the table. A missed target is reported but is not a failure, since it depends on the
+/// machine.
 pub(crate) fn run(targets: &Targets) -> Result<ExitCode, PeerError> {
     machine::print()?;
     let mut rows = vec![tools::memory()?];
@@ -58,7 +59,7 @@ pub(crate) fn run(targets: &Targets) -> Result<ExitCode, PeerError> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Leaves the last core to whoever is measured.
+/// Reserves the last core for the measured process.
 fn apart() -> Result<(), PeerError> {
     let cores = std::thread::available_parallelism()?.get();
     if cores < 2 {

@@ -1,4 +1,4 @@
-//! What tool control costs a node: calls a second, and memory for what owners have seen.
+//! Measures the cost of tool control: throughput, and memory for users' label counters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,29 +12,29 @@ use crate::drive;
 use crate::peers::{Gate, POLICY, PeerError, Upstream};
 
 const OWNERS: usize = 100_000;
-/// A machine that others share changes its speed within seconds, so a difference of a few percent
-/// shows only in many short turns. Four of them are a round.
+/// A shared machine's speed changes within seconds, so a difference of a few percent shows only
+/// over many short turns. A round is four turns.
 const ROUNDS: usize = 181;
-/// No whole number of rounds makes a second: what a node does once a second meets both policies.
+/// Not a divisor of a second, so that a node's once-per-second work affects both policies equally.
 const TURN: Duration = Duration::from_millis(170);
-/// About two calls' time.
+/// About the duration of two calls.
 const SETTLED_AFTER: Duration = Duration::from_millis(25);
 const CONTROL: &str = r#""tools": { "*": { "schema": "match", "labels": ["public"], "deny_if": [
   { "conditions": [ { "path": "seen.public", "op": "gt", "value": 9000000000000 } ] } ] },"#;
 const LABELLED: &str = r#"{ "version": "1", "tools": {
   "read": { "labels": ["public", "private", "customers", "source"] } } }"#;
 
-/// One gate with two grants, each under one of the policies, which the same connections use in
-/// turns. The median of the rounds' ratios counts.
+/// Runs one gateway with two grants, one for each policy. The same connections alternate between
+/// them. The median of the rounds' ratios counts.
 pub(super) fn rate(connections: usize) -> Result<Row, PeerError> {
     println!("one gate: {ROUNDS} rounds with tool control and without, two minutes");
     let upstream = Upstream::start()?;
     let gate = Gate::start(&upstream)?;
     let controlled = POLICY.replace(r#""tools": {"#, CONTROL);
-    // Names of one length, so that the records differ by tool control alone.
+    // The names have equal length, so that only tool control makes the records differ.
     let with = gate.target_under("with", &controlled)?;
     let without = gate.target_under("none", POLICY)?;
-    // In this order, a machine that grows faster or slower favours neither.
+    // This order cancels out a steady drift in the machine's speed.
     let turns = [&with, &without, &without, &with].repeat(ROUNDS);
     let calls = drive::in_turns(&turns, connections, (TURN, SETTLED_AFTER))?;
     let round = |[first, second, third, fourth]: &[u64; 4]| {
@@ -58,7 +58,8 @@ pub(super) fn rate(connections: usize) -> Result<Row, PeerError> {
     ))
 }
 
-/// A node's state in this process, which must not have freed much memory before.
+/// Measures a state built in this process. Run it early: reusing freed memory would skew the
+/// result.
 pub(super) fn memory() -> Result<Row, PeerError> {
     let policy =
         tollbook_policy::check(LABELLED).map_err(|_| PeerError::of("the policy does not load"))?;
@@ -70,7 +71,7 @@ pub(super) fn memory() -> Result<Row, PeerError> {
         stage.add_grant(&owner, "server", "labelled", Some(&owner));
     }
     let before = machine::resident_kib(std::process::id())?;
-    // The first and the last hour that count, so that each sum has room for all of them.
+    // Use the first and the last hour of the window, so that each counter allocates all its hours.
     for _ in 0..2 {
         for owner in owners.clone() {
             if !matches!(

@@ -1,5 +1,5 @@
-//! The keys that seal credentials change while nodes are killed: every value must open in the end,
-//! and be the one that was set last.
+//! Rotates the key-encryption key while nodes are killed. Afterwards, every credential must decrypt
+//! to the value that was set last.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,12 +15,13 @@ use super::{Credentials, set};
 use crate::peers::PeerError;
 
 const KEPT: usize = 500;
-/// References in one header: a server has 32 headers at most.
+/// Credential references per header, since a server has at most 32 headers.
 const IN_HEADER: usize = 16;
-/// A node is killed at most so long after the keys began to change.
+/// The longest delay between starting a rotation and killing a node.
 const KILLED_WITHIN_MS: u64 = 600;
 
-/// What each credential may be: the value that was set last, and any that nobody answered for.
+/// The acceptable values of each credential: the last acknowledged one, and later unacknowledged
+/// ones.
 type Values = Vec<Vec<String>>;
 
 pub(super) fn change(
@@ -82,7 +83,7 @@ pub(super) fn change(
     Ok(broken)
 }
 
-/// One call to it has all credentials, in their order.
+/// Adds a server whose headers contain all credentials, in order.
 fn add_server(node: &Node, witness: &Witness) -> Result<(), PeerError> {
     let numbers: Vec<usize> = (0..KEPT).collect();
     let headers = numbers.chunks(IN_HEADER).enumerate().map(|(at, numbers)| {
@@ -96,7 +97,7 @@ fn add_server(node: &Node, witness: &Witness) -> Result<(), PeerError> {
     Ok(())
 }
 
-/// How often the keys changed.
+/// Rotates keys and kills nodes. Returns the number of successful rotations.
 fn while_nodes_die(
     asked: &Credentials,
     nodes: &[Node],
@@ -114,7 +115,7 @@ fn while_nodes_die(
         let (Some(by), Some(dies)) = (nodes.get(by), nodes.get(dies)) else {
             continue;
         };
-        // Refused where the values are still being sealed by the last one.
+        // Rejected while the previous rotation is still re-encrypting values.
         changed += usize::from(by.command(&["seal", "rotate"]).is_ok());
         std::thread::sleep(Duration::from_millis(seed.between(0, KILLED_WITHIN_MS)));
         dies.kill()?;
@@ -132,7 +133,7 @@ fn while_nodes_die(
     Ok(changed)
 }
 
-/// Waits until one key seals all, as each node says.
+/// Waits until every node reports that a single key encrypts all values.
 fn settle(nodes: &[Node]) -> Result<(), PeerError> {
     let end = Instant::now() + HEALED_WITHIN;
     let is_settled = |node: &Node| {

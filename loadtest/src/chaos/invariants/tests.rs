@@ -39,7 +39,7 @@ fn sound() -> Run {
     }
 }
 
-/// Breaches of every promise, by its place below.
+/// The number of violations of each invariant, in the order below.
 fn breaches(run: &Run) -> [usize; 8] {
     [
         no_more_than_the_limit(run, "g", 2),
@@ -124,7 +124,7 @@ fn books_that_differ_are_seen() {
     run.pages[1].1.insert(1, b"c".to_vec());
     run.notes[0].1.insert(2, "other".to_owned());
     assert_eq!(breaches(&run), [0, 0, 0, 0, 0, 0, 1, 1]);
-    // A book that is only longer is no other book.
+    // A log that is merely longer is not a violation.
     let mut run = sound();
     run.pages[1].1.insert(2, b"c".to_vec());
     run.notes[0].1.insert(3, "longer".to_owned());

@@ -1,5 +1,5 @@
-//! Features in an upgrade: the newest one is refused while a member is old, and what is stored
-//! afterwards outlasts a restart.
+//! Checks new features during an upgrade: they are rejected while any member runs the old version,
+//! and state that is stored afterwards survives a restart.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use crate::cluster::client::{CallAnswer, Calls, Holder};
 use crate::cluster::nodes::{self, Node};
 use crate::peers::PeerError;
 
-/// Every call after the first needs a person.
+/// Every call after the first requires approval.
 const POLICY: &str = r#"{ "version": "1", "tools": { "count": { "labels": ["public"], "deny_if": [
   { "conditions": [ { "path": "seen.public", "op": "gt", "value": 0 } ], "ask": "1h" } ] } } }"#;
 
@@ -31,7 +31,7 @@ fn add_server_with_ca(node: &Node) -> Result<String, PeerError> {
     ])
 }
 
-/// The refusal names each old member.
+/// Checks that new features are rejected with an error that names each old member.
 pub(super) fn is_refused(new: &Node, old: &[Node]) -> Option<String> {
     let tried = [
         ("a private CA", add_server_with_ca(new)),
@@ -53,8 +53,8 @@ pub(super) fn is_refused(new: &Node, old: &[Node]) -> Option<String> {
     })
 }
 
-/// Leaves a private CA, a sum, a role and a request that waits. The older build's grant `free` gets
-/// a second server, and from now on reaches its first one as a part.
+/// Stores a private CA, a label counter, a role and a pending approval. The old build's grant
+/// `free` gets a second server, and its first server is re-added as a part.
 pub(super) fn write(node: &Node, calls: &Calls) -> Result<Holder, PeerError> {
     add_server_with_ca(node)?;
     for change in [
@@ -75,7 +75,7 @@ pub(super) fn write(node: &Node, calls: &Calls) -> Result<Holder, PeerError> {
     }
 }
 
-/// This node has all of it.
+/// Checks that this node has everything that `write` stored.
 pub(super) fn are_kept(
     node: &Node,
     calls: &Calls,
