@@ -53,25 +53,15 @@ pub struct AdminClient {
 pub enum ClientError {
     /// The address is not a valid admin listener URL.
     #[error("`{found}` is not a valid node address; use a URL such as `http://127.0.0.1:7301`")]
-    Address {
-        found: String,
-    },
+    Address { found: String },
     /// The response is not in the admin API's format.
     #[error("the service at {url} is not a tollbook node of this version; check the address")]
-    Answer {
-        url: Url,
-    },
+    Answer { url: Url },
     #[error("the connection to {url} was lost; check the node's process log, then try again")]
-    Broken {
-        url: Url,
-        source: hyper::Error,
-    },
+    Broken { url: Url, source: hyper::Error },
     /// The connection could not be opened.
     #[error("cannot connect to a node at {url}; start it with `tollbook serve --dir DIR`")]
-    Connect {
-        url: Url,
-        source: std::io::Error,
-    },
+    Connect { url: Url, source: std::io::Error },
     /// The data directory is invalid or unreadable.
     #[error(transparent)]
     Dir(#[from] DirError),
@@ -80,14 +70,10 @@ pub enum ClientError {
     NoNode,
     /// The node is not running, so no address is known to be its own.
     #[error("the node in `{dir}` is not running; start it with `tollbook serve --dir {dir}`")]
-    NotRunning {
-        dir: String,
-    },
+    NotRunning { dir: String },
     /// The node has not joined its cluster yet, so it has no admin listener.
     #[error("the node in `{dir}` has not joined its cluster yet; its process log says why")]
-    NotJoined {
-        dir: String,
-    },
+    NotJoined { dir: String },
     /// An address was given, but no token.
     #[error(
         "no token specified; pass `--token-file FILE` with an admin token or a role token, or run \
@@ -108,19 +94,14 @@ pub enum ClientError {
         url.authority(),
         explain_handshake(error, "pass its CA with `--ca-file` or `TOLLBOOK_CA_FILE`")
     )]
-    Tls {
-        url: Url,
-        error: std::io::Error,
-    },
+    Tls { url: Url, error: std::io::Error },
     /// A CA file or the node's certificate file cannot be read.
     #[error(transparent)]
     TlsFile(#[from] TlsFileError),
     #[error(
         "the request to {url} timed out, but may still take effect; check the node's process log"
     )]
-    Timeout {
-        url: Url,
-    },
+    Timeout { url: Url },
 }
 
 impl AdminClient {

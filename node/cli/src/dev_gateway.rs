@@ -74,9 +74,7 @@ pub enum TrialError {
     Node(#[from] NodeError),
     /// A policy with errors.
     #[error("the policy `{name}` has errors; see `tollbook policy check`")]
-    Policy {
-        name: String,
-    },
+    Policy { name: String },
     #[error("cannot start the sample server")]
     Sample(#[source] std::io::Error),
 }

@@ -34,9 +34,7 @@ pub enum FileFault {
     },
     /// A key occurs twice, so it is unclear which value counts.
     #[error("duplicate key `{}`; remove one of the two", .name.escape_debug())]
-    Duplicate {
-        name: String,
-    },
+    Duplicate { name: String },
     /// The file is truncated, or lacks a closing bracket.
     #[error("unexpected end of file")]
     End,
@@ -60,9 +58,7 @@ pub enum FileFault {
     },
     /// A character that is not valid JSON here.
     #[error("unexpected `{}`", .found.escape_debug())]
-    Unexpected {
-        found: char,
-    },
+    Unexpected { found: char },
     /// Valid, but not what the client's documentation describes.
     #[error(
         "unsupported format: `{}` must be {wanted}",

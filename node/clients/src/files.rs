@@ -37,9 +37,7 @@ pub struct ClientFile {
 pub enum FileError {
     /// The client or a user has modified it in the meantime.
     #[error("`{path}` was modified in the meantime, so it is left unchanged")]
-    Changed {
-        path: PathBuf,
-    },
+    Changed { path: PathBuf },
     /// A file operation failed.
     #[error("cannot {action} `{path}`; check that it exists and that this user has permission")]
     Io {
@@ -69,14 +67,10 @@ pub enum FileError {
         "`{path}` is a symbolic link or has several hard links, so it is not rewritten; give the \
          path of the link's target, or of a file that is not linked"
     )]
-    Link {
-        path: PathBuf,
-    },
+    Link { path: PathBuf },
     /// A directory or a special file.
     #[error("`{path}` is not a regular file")]
-    NoFile {
-        path: PathBuf,
-    },
+    NoFile { path: PathBuf },
     /// Nothing to restore.
     #[error(
         "there is no backup of `{path}`; no import has changed it, or the backup was deleted with \
@@ -88,9 +82,7 @@ pub enum FileError {
     },
     /// The file is not UTF-8, which can happen with Windows editors.
     #[error("`{path}` is not UTF-8; save it as UTF-8")]
-    NotText {
-        path: PathBuf,
-    },
+    NotText { path: PathBuf },
 }
 
 /// Reads a client's file in order to replace it. Links are rejected.

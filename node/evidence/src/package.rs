@@ -34,17 +34,12 @@ pub enum PackageError {
     Export(#[from] ExportError),
     /// A file cannot be read.
     #[error("cannot read `{path}`; check that it exists and that this user may read it")]
-    File {
-        path: PathBuf,
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     /// A file has no usable secret key.
     #[error(
         "`{path}` is not an age identity file; give the unencrypted file that `age-keygen` wrote"
     )]
-    Identity {
-        path: PathBuf,
-    },
+    Identity { path: PathBuf },
     /// A decrypted line is malformed or out of order.
     #[error("line {line} of `{PAYLOADS_FILE}` is not a payload in its place; ask for a new export")]
     Line {
@@ -56,9 +51,7 @@ pub enum PackageError {
         "the node's payloads do not match record {index} of the export; check that the node \
          belongs to this audit log and has not just pruned it, then export again"
     )]
-    Mismatch {
-        index: u64,
-    },
+    Mismatch { index: u64 },
     /// The recipients cannot share one file.
     #[error("post-quantum keys (`age1pq1…`) cannot be mixed with others; give only one kind")]
     MixedRecipients,

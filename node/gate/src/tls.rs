@@ -45,10 +45,7 @@ pub enum TlsError {
          certificate was requested with",
         key.display(), certificate.display()
     )]
-    Mismatch {
-        certificate: PathBuf,
-        key: PathBuf,
-    },
+    Mismatch { certificate: PathBuf, key: PathBuf },
     /// The key belongs to a later certificate of the file.
     #[error(
         "the certificates in `{}` are in the wrong order; put the server's certificate first, \

@@ -75,9 +75,7 @@ pub struct Wire {
 pub enum HeaderFault {
     /// A required header is absent.
     #[error("the header `{header}` is missing")]
-    Absent {
-        header: &'static str,
-    },
+    Absent { header: &'static str },
     /// The body is compressed or otherwise encoded.
     #[error("`Content-Encoding` is not supported; send the body uncompressed")]
     ContentEncoding,
@@ -86,22 +84,16 @@ pub enum HeaderFault {
     ContentType,
     /// `_meta` lacks a required field, or the field has the wrong type.
     #[error("`params._meta` needs `{field}`")]
-    Meta {
-        field: &'static str,
-    },
+    Meta { field: &'static str },
     /// The method does not exist in the modern era.
     #[error("Method not found")]
     MethodUnknown,
     /// A header does not match the body.
     #[error("the header `{header}` does not match the body")]
-    Mismatch {
-        header: &'static str,
-    },
+    Mismatch { header: &'static str },
     /// The field that a header mirrors is missing or is not a string.
     #[error("`params.{field}` must be a string")]
-    Param {
-        field: &'static str,
-    },
+    Param { field: &'static str },
     /// A header appears more than once.
     #[error("the header `{header}` must appear only once")]
     Repeated {
@@ -115,14 +107,10 @@ pub enum HeaderFault {
     Response,
     /// A header contains forbidden characters or invalid base64.
     #[error("the header `{header}` is malformed")]
-    Unreadable {
-        header: &'static str,
-    },
+    Unreadable { header: &'static str },
     /// A modern version that is not supported.
     #[error("Unsupported protocol version")]
-    UnsupportedVersion {
-        requested: String,
-    },
+    UnsupportedVersion { requested: String },
     /// The version header of a legacy request names an unknown version.
     #[error("the header `MCP-Protocol-Version` does not name a known version")]
     VersionUnknown,

@@ -99,9 +99,7 @@ pub enum MalformedKind {
     Batch,
     /// The body exceeds the limit on bytes.
     #[error("the body is larger than {limit} bytes")]
-    BodyTooLarge {
-        limit: usize,
-    },
+    BodyTooLarge { limit: usize },
     /// Two parsers read the text differently.
     #[error("the JSON is ambiguous: parsers read it differently")]
     Disagreement,
@@ -110,9 +108,7 @@ pub enum MalformedKind {
     IdKind,
     /// The id exceeds its limit.
     #[error("`id` is longer than {limit} bytes")]
-    IdTooLong {
-        limit: usize,
-    },
+    IdTooLong { limit: usize },
     /// `jsonrpc` is absent or is not the string `2.0`.
     #[error("`jsonrpc` must be the string \"2.0\"")]
     JsonRpcVersion,
@@ -127,9 +123,7 @@ pub enum MalformedKind {
     MethodKind,
     /// The method's name exceeds its limit.
     #[error("`method` is longer than {limit} bytes")]
-    MethodTooLong {
-        limit: usize,
-    },
+    MethodTooLong { limit: usize },
     /// A key that some parsers would mistake for a protocol key.
     #[error("a key could be mistaken for `{0}` by some servers; spell it exactly or remove it")]
     MistakableKey(&'static str),
@@ -140,9 +134,7 @@ pub enum MalformedKind {
     MixedMessage,
     /// A name exceeds its limit.
     #[error("`name` is longer than {limit} bytes")]
-    NameTooLong {
-        limit: usize,
-    },
+    NameTooLong { limit: usize },
     #[error("a notification must not have an `id`")]
     NotificationWithId,
     /// The body is not UTF-8.

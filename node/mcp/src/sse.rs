@@ -38,9 +38,7 @@ pub enum SseError {
     ByteOrderMark,
     /// An event that does not end within the limit.
     #[error("an event larger than {limit} bytes")]
-    EventTooLarge {
-        limit: usize,
-    },
+    EventTooLarge { limit: usize },
 }
 
 /// Splits a stream into events incrementally, regardless of chunk boundaries.

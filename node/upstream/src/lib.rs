@@ -122,9 +122,7 @@ pub enum ConnectFailure {
         "the server's host name resolves to {address}, which is not an allowed address for this \
          server"
     )]
-    AddressForbidden {
-        address: IpAddr,
-    },
+    AddressForbidden { address: IpAddr },
     /// The name has no address.
     #[error("the server's host name does not resolve to any address")]
     NoAddress,

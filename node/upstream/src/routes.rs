@@ -79,9 +79,7 @@ pub enum RouteError {
     Header(#[source] HeaderError),
     /// A network is not in CIDR notation.
     #[error("`{found}` is not a network; use CIDR notation, such as `10.0.0.0/8`")]
-    Network {
-        found: String,
-    },
+    Network { found: String },
     /// The stdio server's definition is invalid.
     #[error("the stdio server's configuration is invalid")]
     Program(#[source] ProgramError),

@@ -104,44 +104,30 @@ pub enum HeaderError {
     Audience,
     /// `cred:` with a path or nothing.
     #[error("`cred:{name}` is not a valid credential name; give the name without a path")]
-    Credential {
-        name: String,
-    },
+    Credential { name: String },
     /// An unmatched brace, or braces without a reference.
     #[error("each pair of braces must contain one reference, such as `{{stored:NAME}}`")]
     Braces,
     /// `stored:` or `own:` with an empty or invalid name.
     #[error("`{name}` is not a valid credential name; use 1 to 64 letters, digits, `.`, `-`, `_`")]
-    Stored {
-        name: String,
-    },
+    Stored { name: String },
     /// `env:` with nothing, `=` or NUL.
     #[error("`env:{name}` is not a valid environment variable name")]
-    Environment {
-        name: String,
-    },
+    Environment { name: String },
     /// A client header that is never forwarded to a server.
     #[error(
         "header `{name}` is reserved for use between clients and Tollbook, and is never forwarded"
     )]
-    Kept {
-        name: HeaderName,
-    },
+    Kept { name: HeaderName },
     /// Not a valid header name.
     #[error("`{name}` is not a valid header name")]
-    Name {
-        name: String,
-    },
+    Name { name: String },
     /// A header that Tollbook or the protocol sets.
     #[error("header `{name}` is set by Tollbook itself; choose another one")]
-    Ours {
-        name: HeaderName,
-    },
+    Ours { name: HeaderName },
     /// A relative path: it would depend on where the node was started.
     #[error("`file:{}` is not an absolute path", path.display())]
-    Relative {
-        path: PathBuf,
-    },
+    Relative { path: PathBuf },
     /// No colon in `Name: reference`.
     #[error("write a header as `Name: stored:NAME`, `Name: file:PATH` or `Name: env:VAR`")]
     Shape,

@@ -85,15 +85,10 @@ pub struct ProcessOwner {
 pub enum ProgramError {
     /// A variable's reference to a credential is invalid.
     #[error("environment variable `{name}` cannot be used")]
-    Credential {
-        name: String,
-        source: HeaderError,
-    },
+    Credential { name: String, source: HeaderError },
     /// A writable folder is not an absolute path.
     #[error("`{}` is not an absolute path", path.display())]
-    Folder {
-        path: PathBuf,
-    },
+    Folder { path: PathBuf },
     /// The command is empty.
     #[error("no command was given; put it after `--`")]
     Nothing,
@@ -102,9 +97,7 @@ pub enum ProgramError {
     Nul,
     /// Not a valid variable name.
     #[error("`{name}` is not a valid environment variable name")]
-    Variable {
-        name: String,
-    },
+    Variable { name: String },
 }
 
 /// Why a stdio server cannot accept a message.

@@ -88,9 +88,7 @@ pub enum TargetError {
     #[error("the URL must start with `https://` or `http://`")]
     Scheme,
     #[error("the URL is {bytes} bytes long; the limit is {URL_BYTES_MAX}")]
-    TooLong {
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
     /// Not a URL.
     #[error("the URL is invalid; check the host and port")]
     Unreadable(#[source] url::ParseError),

@@ -30,16 +30,10 @@ pub(crate) enum StoredBytesError {
     Malformed,
     /// Written by a newer version.
     #[error("stored bytes have format version {version}, but this binary supports {known}")]
-    Version {
-        version: u8,
-        known: u8,
-    },
+    Version { version: u8, known: u8 },
     /// The entry belongs at another log index.
     #[error("found entry {found} where entry {wanted} was expected")]
-    WrongPlace {
-        wanted: u64,
-        found: u64,
-    },
+    WrongPlace { wanted: u64, found: u64 },
 }
 
 /// The last applied entry and the membership, as stored with the state.

@@ -77,14 +77,10 @@ pub enum PromiseError {
     Failed(#[source] NotebookError),
     /// Another root at this size has been promised.
     #[error("a different root has already been promised for this size")]
-    OtherRoot {
-        promised: Root,
-    },
+    OtherRoot { promised: Root },
     /// A larger size has been promised.
     #[error("the larger size {promised} has already been promised")]
-    Smaller {
-        promised: u64,
-    },
+    Smaller { promised: u64 },
 }
 
 /// Why cosigning stopped while the node was still running.

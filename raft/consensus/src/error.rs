@@ -16,10 +16,7 @@ pub enum CommitError {
     Stopping,
     /// The command does not fit in an entry. It was not proposed.
     #[error("the command is {bytes} bytes long; the limit is {limit}")]
-    TooLarge {
-        bytes: usize,
-        limit: usize,
-    },
+    TooLarge { bytes: usize, limit: usize },
     /// The command was proposed, but it is unknown whether it committed. Assume that it did.
     #[error("the outcome of the commit is unknown: it may have been applied")]
     Unknown,
@@ -55,9 +52,7 @@ pub enum StartError {
         "frame {frame_no} of the audit log does not match the state; restore a backup with \
          `tollbook backup restore`"
     )]
-    BookDiffers {
-        frame_no: u64,
-    },
+    BookDiffers { frame_no: u64 },
     /// openraft failed to start.
     #[error("cannot start consensus")]
     Consensus {
@@ -98,7 +93,5 @@ pub enum StartError {
         size: u64,
     },
     #[error("cannot start a thread")]
-    Thread {
-        source: std::io::Error,
-    },
+    Thread { source: std::io::Error },
 }

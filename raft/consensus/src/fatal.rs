@@ -16,9 +16,7 @@ use crate::types::NodeId;
 pub enum FatalFailure {
     /// A bug occurred while applying an entry, so the in-memory state cannot be trusted.
     #[error("cannot apply Raft entry {index}")]
-    Apply {
-        index: u64,
-    },
+    Apply { index: u64 },
     #[error("the consensus core stopped unexpectedly")]
     Core,
     /// Storage failed, or its content conflicts with a write.
@@ -27,9 +25,7 @@ pub enum FatalFailure {
     /// An entry comes from a newer version of Tollbook. Other nodes have applied what this node
     /// would skip.
     #[error("Raft entry {index} needs a newer version of Tollbook")]
-    Newer {
-        index: u64,
-    },
+    Newer { index: u64 },
     /// A peer has seen a later start of this data directory.
     #[error(
         "node {by} has seen a later start of this data directory: the disk was rolled back, or is \
@@ -41,19 +37,13 @@ pub enum FatalFailure {
     },
     /// This node's audit log or signatures differ from what the cluster has committed.
     #[error("this node's history has diverged from the cluster's: {reason}")]
-    Rewound {
-        reason: String,
-    },
+    Rewound { reason: String },
     /// Stored data is damaged or cannot be decoded.
     #[error("cannot read stored data: {reason}")]
-    Stored {
-        reason: &'static str,
-    },
+    Stored { reason: &'static str },
     /// A thread exited because of a bug.
     #[error("thread `{name}` exited unexpectedly")]
-    Thread {
-        name: &'static str,
-    },
+    Thread { name: &'static str },
 }
 
 impl From<StoredBytesError> for FatalFailure {

@@ -99,15 +99,10 @@ pub enum LinkError {
     },
     /// The connection failed while the message was in flight. It may have arrived.
     #[error("the connection to node {node} failed: {reason}")]
-    Broken {
-        node: NodeId,
-        reason: String,
-    },
+    Broken { node: NodeId, reason: String },
     /// The response timed out. The message may have arrived.
     #[error("node {node} did not respond in time")]
-    Late {
-        node: NodeId,
-    },
+    Late { node: NodeId },
 }
 
 /// The transport of a single-node cluster. Every message fails as unreachable.

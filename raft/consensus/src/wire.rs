@@ -83,17 +83,11 @@ pub enum MemberChange {
         peer: Peer,
     },
     /// Makes a learner a voter.
-    Promote {
-        node: NodeId,
-    },
+    Promote { node: NodeId },
     /// Removes a node permanently.
-    Remove {
-        node: NodeId,
-    },
+    Remove { node: NodeId },
     /// Transfers leadership to a voter.
-    Transfer {
-        node: NodeId,
-    },
+    Transfer { node: NodeId },
 }
 
 /// The response to a [`PeerRequest`].
@@ -134,9 +128,7 @@ pub enum ChangeError {
     Busy,
     /// The change would be harmful, or names an unknown node.
     #[error("cannot change the cluster membership: {reason}")]
-    Impossible {
-        reason: String,
-    },
+    Impossible { reason: String },
     /// No leader was found, or it does not respond. The change may have been made.
     #[error("the cluster has no reachable leader; try again")]
     NoLeader,
@@ -170,9 +162,7 @@ pub(crate) enum PeerRefusal {
     Malformed,
     /// The sender uses another protocol version.
     #[error("the peer uses protocol version {version}, but this binary uses {WIRE}")]
-    Version {
-        version: u8,
-    },
+    Version { version: u8 },
     #[error("the peer belongs to another cluster")]
     OtherCluster,
     /// The header names a different node than the one that the transport authenticated.

@@ -29,14 +29,10 @@ pub enum CodecError {
     Malformed,
     /// More bytes follow a complete value.
     #[error("unexpected bytes after the value: {count}")]
-    Trailing {
-        count: usize,
-    },
+    Trailing { count: usize },
     /// The version byte is unknown to this binary.
     #[error("unknown encoding version {version}; this version of Tollbook reads {VERSION}")]
-    UnknownVersion {
-        version: u8,
-    },
+    UnknownVersion { version: u8 },
 }
 
 /// Encodes a batch as the payload of a Raft entry.

@@ -231,9 +231,7 @@ pub enum Command {
     /// Ends a checkpoint, unless no record was written since the last one.
     Seal,
     /// An operator accepts a jump of the leader's clock.
-    ClockAccept {
-        actor: String,
-    },
+    ClockAccept { actor: String },
     /// Gives a grant a new token.
     GrantRotate(GrantRotate),
     /// Creates a single-use token with which a node can join.
@@ -241,9 +239,7 @@ pub enum Command {
     /// Uses up a join token and assigns the joining node an ID. Safe to repeat.
     Join(Join),
     /// Raises the cluster version, if every member supports the new one. Never lowers it.
-    Version {
-        version: u16,
-    },
+    Version { version: u16 },
     /// Records that the cluster was recovered from a single surviving node.
     Recover {
         actor: String,
@@ -307,10 +303,7 @@ pub enum Command {
     /// Records how many audit records each grant has. Repeated until it writes no record.
     Census,
     /// Lets the nodes delete old records.
-    Prune {
-        actor: String,
-        pruned: Pruned,
-    },
+    Prune { actor: String, pruned: Pruned },
     /// Like `Outcome`, with a cause.
     OutcomeCause {
         outcome: Outcome,

@@ -86,13 +86,9 @@ pub enum CommandResult {
         node: u32,
     },
     /// Another grant that is not revoked has this label.
-    LabelTaken {
-        grant: GrantId,
-    },
+    LabelTaken { grant: GrantId },
     /// Another server has this name.
-    NameTaken {
-        server: ServerId,
-    },
+    NameTaken { server: ServerId },
     /// An approval, a rejection or a label counter reset was not accepted.
     NotDecided(NotDecided),
     /// The object that the command names does not exist.
@@ -116,10 +112,7 @@ pub enum CommandResult {
         changed: bool,
     },
     /// Done, with `count` records from index `first` on.
-    Recorded {
-        first: u64,
-        count: u64,
-    },
+    Recorded { first: u64, count: u64 },
     /// No correct proposer sends this command. Nothing was recorded or charged.
     Rejected(Rejection),
     /// A checkpoint is ready to be signed.
@@ -316,13 +309,9 @@ pub enum JoinRefusal {
     /// The join token has expired.
     Expired,
     /// Another node has this verifier key.
-    KeyTaken {
-        node: u32,
-    },
+    KeyTaken { node: u32 },
     /// Another node has this name.
-    NameTaken {
-        node: u32,
-    },
+    NameTaken { node: u32 },
     /// There is no such token, or it expired long ago.
     Unknown,
     /// Another node joined with the token, or this one did and was removed since.
@@ -467,17 +456,13 @@ pub enum Rejection {
     NoGenesis,
     /// A row that the policy's tables do not have.
     #[error("row {row} is not in the policy's tables")]
-    Row {
-        row: u32,
-    },
+    Row { row: u32 },
     /// Sequence numbers begin at 1.
     #[error("the batch has the number 0; the first of a node is 1")]
     Sequence,
     /// The node's binary does not support the cluster's version.
     #[error("the cluster is at version {cluster}, which this binary does not support")]
-    Speaks {
-        cluster: u16,
-    },
+    Speaks { cluster: u16 },
     /// Starts are counted from 1.
     #[error("the node counts this start as 0; its first is 1")]
     Start,

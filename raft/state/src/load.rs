@@ -34,9 +34,7 @@ pub enum LoadError {
     Image(#[source] CodecError),
     /// A row is stored under a key that does not match its value.
     #[error("the row under key {key:02x?} belongs under another key")]
-    Key {
-        key: Vec<u8>,
-    },
+    Key { key: Vec<u8> },
     /// There are rows, but no meta row, which every entry writes.
     #[error("the stored rows have no meta row")]
     Meta,
@@ -45,14 +43,9 @@ pub enum LoadError {
         "this version of Tollbook does not know the row with the key {key:02x?}; use a newer \
          version"
     )]
-    UnknownRow {
-        key: Vec<u8>,
-    },
+    UnknownRow { key: Vec<u8> },
     #[error("the row under key {key:02x?} cannot be decoded")]
-    Value {
-        key: Vec<u8>,
-        source: CodecError,
-    },
+    Value { key: Vec<u8>, source: CodecError },
 }
 
 impl State {

@@ -49,10 +49,7 @@ pub enum Check {
     /// The first record is not a genesis record, or another one is.
     Genesis,
     /// `gs` is not the grant's next sequence number.
-    GrantSequence {
-        expected: u64,
-        found: u64,
-    },
+    GrantSequence { expected: u64, found: u64 },
     /// A `key` record's `former` key is not the active log key.
     KeyFormer,
     /// A partial export has no proof for the auditor's own checkpoint.

@@ -76,9 +76,7 @@ pub struct FrameHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     /// The body is longer than a frame may be.
-    BodyTooLong {
-        body_len: u32,
-    },
+    BodyTooLong { body_len: u32 },
     /// The hash at its end is not the hash of header and body.
     HashDiffers,
     /// The magic number is wrong.
@@ -92,9 +90,7 @@ pub enum FrameError {
     /// A reserved byte or flag is not zero.
     Reserved,
     /// A version that this reader does not know.
-    Version {
-        version: u16,
-    },
+    Version { version: u16 },
 }
 
 impl fmt::Display for FrameError {

@@ -47,9 +47,7 @@ pub enum EngineError {
 
     /// Another process has the directory open.
     #[error("data directory `{}` is in use by another process", path.display())]
-    InUse {
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
 
     /// A file operation failed.
     #[error("cannot {op} `{}`", path.display())]
@@ -77,9 +75,7 @@ pub enum EngineError {
          `tollbook backup restore`",
         path.display()
     )]
-    LogForeign {
-        path: PathBuf,
-    },
+    LogForeign { path: PathBuf },
 
     /// The entries to append do not follow the Raft log's last entry.
     #[error("entry {found} cannot follow entry {last}")]

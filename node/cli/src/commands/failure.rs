@@ -59,18 +59,13 @@ pub enum Failure {
     Dir(#[from] DirError),
     /// A file named by the user cannot be read.
     #[error("cannot read `{path}`{}", advice(source))]
-    File {
-        path: PathBuf,
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     /// Formatting would change a policy's meaning, which is a bug in the formatter.
     #[error(
         "formatting would change the meaning of `{path}`, so it was not changed; please report \
          this bug"
     )]
-    Layout {
-        path: PathBuf,
-    },
+    Layout { path: PathBuf },
     /// An error with its own code and exit status, such as a node that could not start.
     #[error("{source}")]
     Node {
@@ -95,14 +90,9 @@ pub enum Failure {
          as `mcp.json` (Cursor), `.mcp.json` (Claude Code) or `config.toml` (Codex), or by a \
          prefix that names the client, such as `cursor-backup.json`"
     )]
-    UnknownClient {
-        file: String,
-    },
+    UnknownClient { file: String },
     #[error("cannot write `{path}`; it was not changed")]
-    Write {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Write { path: PathBuf, source: io::Error },
 }
 
 impl Exit {

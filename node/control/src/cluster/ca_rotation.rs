@@ -70,16 +70,10 @@ pub(crate) enum AuthorityError {
     Peers(#[from] QuicError),
     /// A member reported an error.
     #[error("node {node} did not complete the CA rotation step: {reason}")]
-    Refused {
-        node: NodeId,
-        reason: String,
-    },
+    Refused { node: NodeId, reason: String },
     /// A member did not respond. All members must complete each step, or one would be locked out.
     #[error("node {node} is not responding; try again when it is back, or remove it")]
-    Silent {
-        node: NodeId,
-        source: LinkError,
-    },
+    Silent { node: NodeId, source: LinkError },
 }
 
 /// Gives all members certificates from a new CA. Safe to repeat.

@@ -140,16 +140,12 @@ pub enum JoiningError {
     Asking(#[from] JoinError),
     /// This version cannot parse the response.
     #[error("this version cannot read the response of the node at `{address}`")]
-    Answer {
-        address: String,
-    },
+    Answer { address: String },
     /// Signing with the node's own key failed.
     #[error("cannot use the node's key")]
     Key(#[from] CertError),
     #[error("the cluster rejected the request to join: {reason}")]
-    Refused {
-        reason: String,
-    },
+    Refused { reason: String },
 }
 
 /// Asks the node at `address` for membership.

@@ -53,15 +53,10 @@ pub enum DirError {
         "`{path}` is missing, so this is not a complete data directory; create one with `tollbook \
          init --dir D`, or restore a backup"
     )]
-    Missing {
-        path: PathBuf,
-    },
+    Missing { path: PathBuf },
     /// Other users can read a secret.
     #[error("`{path}` is accessible to other users (mode {mode:04o}); run `chmod go= {path}`")]
-    Mode {
-        path: PathBuf,
-        mode: u32,
-    },
+    Mode { path: PathBuf, mode: u32 },
     /// The directory is not empty, and existing files are never overwritten.
     #[error(
         "`{path}` is not empty, and Tollbook does not overwrite files; give a new or empty \
@@ -73,9 +68,7 @@ pub enum DirError {
     },
     /// The log ID is not a valid key name.
     #[error("`{origin}` is not a valid log ID; give a name without spaces or `+`")]
-    Origin {
-        origin: String,
-    },
+    Origin { origin: String },
     /// The random number generator failed.
     #[error("the operating system's random number generator failed; try again")]
     Random(#[source] getrandom::Error),
@@ -93,9 +86,7 @@ pub enum DirError {
         "this node has already signed a different root at size {size}, so it must not sign; \
          compare the audit log with a backup, or run `tollbook audit verify`"
     )]
-    SignedOther {
-        size: u64,
-    },
+    SignedOther { size: u64 },
     /// A larger checkpoint was signed.
     #[error(
         "this node has signed a checkpoint of size {signed}, but the audit log's size is {size}: \
@@ -109,10 +100,7 @@ pub enum DirError {
     },
     /// `admin.token`, or a file given instead, does not hold a valid token.
     #[error("`{path}` does not hold an admin token")]
-    Token {
-        path: PathBuf,
-        source: TokenError,
-    },
+    Token { path: PathBuf, source: TokenError },
 }
 
 impl DirError {

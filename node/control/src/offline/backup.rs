@@ -61,10 +61,7 @@ pub enum BackupError {
     Dir(#[from] DirError),
     /// A file operation failed.
     #[error("cannot read or write `{path}`")]
-    Io {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// The audit log is empty, or a node sent less of it than it announced.
     #[error("the node's audit log is behind its state; create the backup again")]
     Short,
@@ -76,15 +73,10 @@ pub enum BackupError {
     Gap,
     /// The state file fails its checksum.
     #[error("`{path}` is damaged; use another backup")]
-    Damaged {
-        path: PathBuf,
-    },
+    Damaged { path: PathBuf },
     /// The state cannot be read.
     #[error("`{path}` is not a state file that this version can read")]
-    State {
-        path: PathBuf,
-        source: LoadError,
-    },
+    State { path: PathBuf, source: LoadError },
     /// The state does not match the audit log.
     #[error("the backup's state does not match its audit log: {what}; do not use it")]
     StateDiffers {

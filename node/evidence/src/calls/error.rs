@@ -18,10 +18,7 @@ pub enum CallsError {
     },
     /// A file or folder of the log cannot be read.
     #[error("cannot read `{}`", path.display())]
-    File {
-        path: PathBuf,
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     /// The receiver of the rows has failed or gone away.
     #[error("cannot deliver the result")]
     Output(#[source] io::Error),

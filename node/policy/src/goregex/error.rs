@@ -29,9 +29,7 @@ pub enum GoRegexErrorKind {
     ClassUnclosed,
     /// `(?:…)` nested too deeply for the engine's stack, although Go would accept it.
     #[error("repetitions or alternations nest more than {max} deep; flatten the pattern")]
-    DepthLimit {
-        max: u32,
-    },
+    DepthLimit { max: u32 },
     /// `\C`, `\Z`, `\1`, `\x4`: an escape that Go does not define.
     #[error("invalid escape in Go's regex syntax; write `\\\\` for a backslash")]
     EscapeUnknown,
@@ -40,9 +38,7 @@ pub enum GoRegexErrorKind {
     GroupSyntax,
     /// More than Go's 1,000 levels.
     #[error("the pattern nests over {max} deep; flatten it")]
-    NestingDepth {
-        max: u32,
-    },
+    NestingDepth { max: u32 },
     /// `(a`: an unclosed group.
     #[error("the group is not closed; add `)`, or write `\\(` for a parenthesis")]
     ParenUnclosed,

@@ -31,14 +31,10 @@ pub enum ProfileErrorKind {
     ControlInKey,
     /// Deeper than [`ProfileLimits::depth`].
     #[error("arrays and objects nested more than {limit} deep")]
-    Depth {
-        limit: u32,
-    },
+    Depth { limit: u32 },
     /// Larger than [`ProfileLimits::document_bytes`].
     #[error("a document of more than {limit} bytes")]
-    DocumentBytes {
-        limit: usize,
-    },
+    DocumentBytes { limit: usize },
     /// The same key twice in one object, once escapes are resolved.
     #[error("a key that its object already has")]
     DuplicateKey,
@@ -50,30 +46,22 @@ pub enum ProfileErrorKind {
     IntegerRange,
     /// A key longer than [`ProfileLimits::key_bytes`].
     #[error("a key of more than {limit} bytes")]
-    KeyBytes {
-        limit: usize,
-    },
+    KeyBytes { limit: usize },
     /// Half of a surrogate pair.
     #[error("half of a surrogate pair, which is no character")]
     LoneSurrogate,
     /// More than [`ProfileLimits::nodes`].
     #[error("more than {limit} values and keys")]
-    Nodes {
-        limit: usize,
-    },
+    Nodes { limit: usize },
     /// A number longer than [`ProfileLimits::number_bytes`].
     #[error("a number of more than {limit} characters")]
-    NumberBytes {
-        limit: usize,
-    },
+    NumberBytes { limit: usize },
     /// A number that overflows binary64, or underflows to zero.
     #[error("a number that binary64 cannot hold")]
     NumberRange,
     /// More than [`ProfileLimits::object_keys`] keys in one object.
     #[error("an object with more than {limit} keys")]
-    ObjectKeys {
-        limit: usize,
-    },
+    ObjectKeys { limit: usize },
     /// The key `__proto__`.
     #[error("the key `__proto__`")]
     Proto,

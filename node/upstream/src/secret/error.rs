@@ -14,14 +14,10 @@ pub enum SecretError {
     Certificate(String, TlsFileFault),
     /// The value is empty after trimming.
     #[error("{reference} is empty")]
-    Empty {
-        reference: Reference,
-    },
+    Empty { reference: Reference },
     /// The credential store has no such credential.
     #[error("{reference} is missing; store it with `tollbook credential set`")]
-    Missing {
-        reference: Reference,
-    },
+    Missing { reference: Reference },
     /// The credential is stored, but this node cannot decrypt it.
     #[error("{reference} cannot be decrypted on this node; see `tollbook seal status`")]
     Sealed {
@@ -30,40 +26,28 @@ pub enum SecretError {
     },
     /// No such variable.
     #[error("{reference} is not set")]
-    NotSet {
-        reference: Reference,
-    },
+    NotSet { reference: Reference },
     /// Every user of the machine can read the file.
     #[error(
         "{reference} can be read by every user of this machine; run `chmod o-rwx` on it, or give \
          its Kubernetes volume `defaultMode: 0440`"
     )]
-    Open {
-        reference: Reference,
-    },
+    Open { reference: Reference },
     /// The file belongs to the node itself, such as a key, a token or a log.
     #[error("{reference} is inside the node's data directory; store credentials elsewhere")]
-    Private {
-        reference: Reference,
-    },
+    Private { reference: Reference },
     /// The value has several lines where only one is allowed.
     #[error(
         "{reference} contains a line break; headers, URLs and client secrets must be a single \
          line, and only a stdio server's `--env` accepts several"
     )]
-    SeveralLines {
-        reference: Reference,
-    },
+    SeveralLines { reference: Reference },
     /// The value is too large for a header.
     #[error("{reference} is larger than {SECRET_BYTES_MAX} bytes")]
-    TooLong {
-        reference: Reference,
-    },
+    TooLong { reference: Reference },
     /// The value contains control characters or invisible characters.
     #[error("{reference} contains a control character or an invisible character; remove it")]
-    Unprintable {
-        reference: Reference,
-    },
+    Unprintable { reference: Reference },
     /// The file cannot be read.
     #[error("{reference} cannot be read")]
     Unreadable {

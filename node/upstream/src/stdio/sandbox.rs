@@ -71,9 +71,7 @@ pub enum ConfineError {
         "`{}` contains the node's data directory or is inside it; choose another path",
         path.display()
     )]
-    Folder {
-        path: PathBuf,
-    },
+    Folder { path: PathBuf },
     /// Too little disk space is left for the audit log.
     #[error("the stdio server filled the disk that stores the audit log")]
     Disk,

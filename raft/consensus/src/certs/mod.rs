@@ -58,9 +58,7 @@ pub enum CertError {
     },
     /// A node must trust one or two CAs.
     #[error("{count} cluster CAs are trusted; expected one, or two during a CA rotation")]
-    Authorities {
-        count: usize,
-    },
+    Authorities { count: usize },
     /// The certificate is for another key.
     #[error("the certificate does not match the private key")]
     ForeignKey,
@@ -69,14 +67,10 @@ pub enum CertError {
     Name,
     /// Node ids go from 1 to 4294967295.
     #[error("{node} is not a valid node ID")]
-    NodeId {
-        node: NodeId,
-    },
+    NodeId { node: NodeId },
     /// The PEM text lacks the expected key or certificate.
     #[error("the text contains no {wanted} in PEM format")]
-    Pem {
-        wanted: &'static str,
-    },
+    Pem { wanted: &'static str },
     /// The proof of possession is invalid.
     #[error("the signature does not prove possession of the key")]
     Proof,

@@ -39,38 +39,23 @@ const ANY_NODE: &str = "join.tollbook.internal";
 pub enum JoinError {
     /// The name could not be resolved in time.
     #[error("cannot resolve `{address}`; give the `host:port` of a cluster node")]
-    Address {
-        address: String,
-    },
+    Address { address: String },
     /// The connection failed after the request was sent, so it may have been processed.
     #[error("the connection to `{address}` failed: {reason}")]
-    Broken {
-        address: String,
-        reason: String,
-    },
+    Broken { address: String, reason: String },
     /// The response timed out. The request may have been processed.
     #[error("timed out waiting for a response from `{address}`")]
-    Late {
-        address: String,
-    },
+    Late { address: String },
     /// The local endpoint cannot be created.
     #[error("cannot create a socket to join the cluster: {reason}")]
-    Local {
-        reason: String,
-    },
+    Local { reason: String },
     /// The request exceeds the size limit.
     #[error("the request is {bytes} bytes long; the limit is {limit}")]
-    TooLong {
-        bytes: usize,
-        limit: usize,
-    },
+    TooLong { bytes: usize, limit: usize },
     /// The request was not delivered: the node does not respond, does not match the fingerprint, or
     /// accepts no joins.
     #[error("cannot join through the node at `{address}`: {reason}")]
-    Unreachable {
-        address: String,
-        reason: String,
-    },
+    Unreachable { address: String, reason: String },
 }
 
 /// The response to a join request, and its sender.

@@ -109,9 +109,7 @@ pub enum QuicError {
     Certificate(#[from] CertError),
     /// TLS cannot be set up from the certificates.
     #[error("cannot set up TLS: {reason}")]
-    Tls {
-        reason: String,
-    },
+    Tls { reason: String },
 }
 
 impl From<PeerTlsError> for QuicError {

@@ -21,10 +21,7 @@ pub enum ExportCommand {
         skips_existing: bool,
     },
     /// Removes a destination.
-    DestinationRemove {
-        actor: String,
-        name: String,
-    },
+    DestinationRemove { actor: String, name: String },
     /// Advances a destination's position. It writes no record, because that would need sending too.
     Delivered {
         name: String,
@@ -40,15 +37,9 @@ pub enum ExportCommand {
         retention_us: Option<u64>,
     },
     /// Places a legal hold, or replaces the one of that name.
-    HoldPut {
-        actor: String,
-        hold: LegalHold,
-    },
+    HoldPut { actor: String, hold: LegalHold },
     /// Releases a legal hold.
-    HoldRemove {
-        actor: String,
-        name: String,
-    },
+    HoldRemove { actor: String, name: String },
     /// Prunes records that are past the retention period. The leader proposes it.
     PruneExpired {
         /// The records to delete.

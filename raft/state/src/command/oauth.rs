@@ -162,10 +162,7 @@ pub enum OAuthCommand {
     /// Restores a user from the cluster whose audit log this one continues.
     PersonRestore(Person),
     /// Lets a user sign in again after their removal, or after the revocation of their grant.
-    OwnerAllow {
-        actor: String,
-        owner: String,
-    },
+    OwnerAllow { actor: String, owner: String },
     /// Stores an authorization code for a known user.
     CodePut(AuthorizationCode),
     /// Uses up an authorization code, creates or updates the grant, and starts the sign-in.
@@ -199,10 +196,7 @@ pub enum OAuthCommand {
         credentials: Vec<CredentialPut>,
     },
     /// Removes a server's connector with all its tokens.
-    ConnectorRemove {
-        actor: String,
-        server: ServerId,
-    },
+    ConnectorRemove { actor: String, server: ServerId },
     /// Stores a user's own tokens for a server.
     Connect {
         server: ServerId,

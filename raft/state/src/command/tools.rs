@@ -43,10 +43,7 @@ pub enum ToolCommand {
         replaces: Option<TokenHash>,
     },
     /// Removes a user's role.
-    RoleRemove {
-        actor: String,
-        person: String,
-    },
+    RoleRemove { actor: String, person: String },
     /// Approves or rejects one call.
     Decide {
         /// The approver.

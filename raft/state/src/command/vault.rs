@@ -78,10 +78,7 @@ pub enum VaultCommand {
         owner: Option<String>,
     },
     /// Revokes all grants of a user, and removes the user's credentials.
-    OwnerRemove {
-        actor: String,
-        owner: String,
-    },
+    OwnerRemove { actor: String, owner: String },
     /// Adds the next data key.
     KeyPut(VaultKeyPut),
     /// Stores values that were re-encrypted with the newest data key.
@@ -92,7 +89,5 @@ pub enum VaultCommand {
     /// Removes the data keys that no longer encrypt anything.
     Forget,
     /// Records that the recovery key was shown.
-    RecoveryShown {
-        actor: String,
-    },
+    RecoveryShown { actor: String },
 }

@@ -86,10 +86,7 @@ pub enum CheckError {
     /// The disclosure is invalid or malformed.
     Disclosure(DisclosureError),
     /// A file cannot be read.
-    Read {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     /// The proof is invalid or malformed.
     Proof(ProofError),
     /// The trust file is invalid.

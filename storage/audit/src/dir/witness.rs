@@ -46,10 +46,7 @@ pub enum WitnessError {
         kept: Option<u64>,
     },
     /// A file cannot be read or written.
-    Io {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// The trust file does not accept the saved checkpoint.
     Kept(NoteError),
     /// A checkpoint is not accepted, or the witness's key is invalid.

@@ -52,10 +52,7 @@ pub enum ExportError {
     /// The output is inside the log's directory, which an export must not modify.
     Inside,
     /// A file cannot be read or written.
-    Io {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// The output directory is not empty.
     NotEmpty,
     /// A partial export needs a log that verifies, and this one does not.
