@@ -57,16 +57,16 @@ test: setup ## All tests that need no other program
 		$(CARGO) test --locked --workspace --test policy -- --ignored public_suite
 
 lint: setup ## Formatting, lints, dependency licences, scripts, workflows and the manual's terms
-	python3 -B .ci/docs/terms.py
+	python3 -B tests/docs/terms.py
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
-	bash .ci/lint-deps
-	bash .ci/deploy/lint
+	bash tests/lint/dependencies
+	bash tests/lint/run
 
 docs: ## Build the manual as a searchable site, and check its links and its search
-	bash .ci/docs/build $(CARGO_TARGET_DIR)/manual
+	bash tests/docs/build $(CARGO_TARGET_DIR)/manual
 	.ci/install node nodejs
-	node .ci/docs/search.mjs $(CARGO_TARGET_DIR)/manual
+	node tests/docs/search.mjs $(CARGO_TARGET_DIR)/manual
 	@echo 'open $(CARGO_TARGET_DIR)/manual/index.html'
 
 cli-reference: setup ## Generate docs/reference/cli.md from the help
@@ -80,19 +80,19 @@ end-to-end: setup ## The tests that start `tollbook`, against the release binary
 	$(END_TO_END) --test 'cli*' --test demo --test docs --test durable
 
 deploy-test: packages ## Install and run what is in dist/: systemd, image, Helm chart; needs root
-	bash .ci/deploy/run
+	bash tests/deploy/run
 
 test-packages: setup ## Package the test binaries, and run the deployment SUITES on them; needs root
 	$(CARGO) build --locked --profile test --workspace --bins
-	.ci/deploy/package-test-binaries $(CARGO_TARGET_DIR)/debug $(or $(SUITES),files image chart)
+	tests/deploy/package-test-binaries $(CARGO_TARGET_DIR)/debug $(or $(SUITES),files image chart)
 
 peers: setup ## Real MCP clients and servers through the gateway (installs them first)
 	$(ALL_PROGRAMS) --examples
-	bash .ci/peers/run
+	bash tests/interop/run
 
 console: setup ## The console in Chromium, and its verifier compared with `tollbook-verify`
 	$(ALL_PROGRAMS)
-	bash .ci/console/run
+	bash tests/console/run
 
 gateways: setup ## Throughput and latency compared with Envoy, mcp-proxy and nginx: 9 minutes
 	bash .ci/mcp-proxy
@@ -108,7 +108,7 @@ bench: gateways ## All benchmarks, with charts: other gateways, etcd and the pre
 	bash .ci/unpack etcd-server etcd
 	.ci/install valgrind valgrind
 	$(ALL_PROGRAMS)
-	before=$$(bash .ci/upgrade/previous) && \
+	before=$$(bash tests/upgrade/previous) && \
 		bench/instructions --before "$$before"
 	$(PROGRAMS)/loadtest targets
 	$(PROGRAMS)/loadtest speed curves --figures docs/figures
@@ -144,14 +144,14 @@ decisions: setup ## The same for decisions only, which needs no release build of
 
 openapi: setup ## Generated requests to every admin route, checked against openapi.json
 	$(ALL_PROGRAMS)
-	bash .ci/openapi/run
+	bash tests/openapi/run
 
 monitoring: setup ## Alerts, exports, notifications and traces, with Prometheus, rsyslog and SDKs
 	$(ALL_PROGRAMS)
-	bash .ci/monitoring/run
+	bash tests/monitoring/run
 
 fuzz: setup ## Run each fuzz target for FUZZ_SECONDS (60)
-	bash .ci/fuzz/run
+	bash tests/fuzz/run
 
 sim: setup ## Simulated clusters under faults, of SEEDS (0..600)
 	$(ALL_PROGRAMS)
@@ -169,10 +169,10 @@ chaos: setup ## Three real nodes under the faults of SEED (1), for CHAOS_SECONDS
 
 crashes: setup ## A real node killed at every kind of write it makes, KILLS (50) times; needs root
 	$(ALL_PROGRAMS)
-	python3 .ci/crashes/run.py $(PROGRAMS) --kills $(or $(KILLS),50)
+	python3 tests/crashes/run.py $(PROGRAMS) --kills $(or $(KILLS),50)
 
 upgrade: setup ## Three nodes of the previous release, upgraded one by one under load
-	previous=$$(PROFILE=$(PROFILE) bash .ci/upgrade/previous) && $(ALL_PROGRAMS) && \
+	previous=$$(PROFILE=$(PROFILE) bash tests/upgrade/previous) && $(ALL_PROGRAMS) && \
 		$(PROGRAMS)/loadtest upgrade --from "$$previous"
 
 speed: setup ## Three nodes' times under load, compared with etcd: half an hour, or what SPEED says

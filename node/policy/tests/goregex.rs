@@ -119,7 +119,7 @@ fn re2_finds_what_we_find() {
 
 #[test]
 fn random_patterns_mean_what_go_makes_of_them() {
-    // Extra rows that are not checked in: see `.ci/go/README.md`.
+    // Extra rows that are not checked in: see `tests/go/README.md`.
     let more = std::env::var_os("GO_ROWS").map(|path| std::fs::read_to_string(path).unwrap());
     let mut compiler = Compiler::new(PatternLimits::default());
     let (mut accepted, mut refused, mut ours_alone, mut verdicts) = (0, 0, 0, 0);

@@ -1,5 +1,5 @@
-//! Golden logs, byte for byte. Later versions must still verify them, and `.ci/peers/book.py` gives
-//! them to both verifiers.
+//! Golden logs, byte for byte. Later versions must still verify them, and
+//! `tests/interop/book.py` gives them to both verifiers.
 
 use std::fs;
 use std::io::Write;

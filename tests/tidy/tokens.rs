@@ -4,9 +4,10 @@ use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
 use crate::tree::File;
 
-/// Whether the file is test-only.
+/// Whether the file is test-only. The crates in the top-level `tests` are checked like any other.
 pub(crate) fn is_for_tests(path: &str) -> bool {
     path.split('/')
+        .skip(1)
         .any(|part| part == "tests" || part == "tests.rs")
 }
 

@@ -19,7 +19,7 @@ from harness import REPOSITORY, Results, attempt, released, run, version, wait_u
 from traffic import Client, Upstream, connect, under_load
 
 KUBERNETES_VERSIONS = ("1.30", "1.37")
-ALL_OPTIONS = f"--values={REPOSITORY}/.ci/deploy/chart-options.yaml"
+ALL_OPTIONS = f"--values={REPOSITORY}/tests/deploy/chart-options.yaml"
 OWN_SECRETS = "--set=tls.existingSecret=mine,cluster.existingSecret=mine,serviceAccount.existing=mine"
 Manifest = dict[str, Any]
 

@@ -162,7 +162,7 @@ def check_upgrade(machine: Machine, client: Client, upstream: Upstream) -> str:
 
 
 def check_stdio(machine: Machine) -> str:
-    shutil.copy(REPOSITORY / ".ci/deploy/stdio-server.pl", ROOT / "srv")
+    shutil.copy(REPOSITORY / "tests/deploy/stdio-server.pl", ROOT / "srv")
     CONFIG.write_text(CONFIG.read_text() + '[programs]\nmode = "confined"\n')
     machine.run(
         "install -D -m 644 -t /etc/systemd/system/tollbook.service.d /usr/share/doc/tollbook/examples/stdio.conf;"

@@ -271,7 +271,7 @@ def main():
     lines = [" | ".join(["| Server", *CLIENTS, ""]).rstrip(), "|" + "---|" * (len(CLIENTS) + 1)]
     lines += ["| " + " | ".join(row) + " |" for row in rows]
     text = PAGE.read_text()
-    begin, end = "<!-- made by .ci/peers/matrix.py -->\n", "<!-- end -->"
+    begin, end = "<!-- made by tests/interop/matrix.py -->\n", "<!-- end -->"
     before, rest = text.split(begin)
     PAGE.write_text(before + begin + "\n".join(lines) + "\n" + end + rest.split(end)[1])
 

@@ -142,8 +142,8 @@ fn forbidden(manifests: &[File]) -> Vec<String> {
         }
         let Some((_, allowed)) = EDGES.iter().find(|(ours, _)| *ours == name) else {
             findings.push(format!(
-                "{path}:1: `{name}` is not in the tables of .ci/tidy/crates.rs; say there whom it \
-                 may use"
+                "{path}:1: `{name}` is not in the tables of tests/tidy/crates.rs; say there whom \
+                 it may use"
             ));
             continue;
         };
@@ -152,7 +152,7 @@ fn forbidden(manifests: &[File]) -> Vec<String> {
             if is_ours && !allowed.contains(&used) {
                 findings.push(format!(
                     "{path}:{line}: `{name}` must not know `{used}`; dependencies point one way, \
-                     as the table EDGES in .ci/tidy/crates.rs has them"
+                     as the table EDGES in tests/tidy/crates.rs has them"
                 ));
             }
             let heavy = HEAVY.iter().find(|(library, _)| *library == used);

@@ -107,7 +107,7 @@ fn every_source_file_is_named_by_a_mod() {
         let own_target = ["tests", "examples", "benches", "bin"]
             .iter()
             .any(|kind| folder.ends_with(&format!("/{kind}")));
-        let tidy = path == ".ci/tidy/tidy.rs";
+        let tidy = path == "tests/tidy/tidy.rs";
         if root || own_target || tidy {
             continue;
         }

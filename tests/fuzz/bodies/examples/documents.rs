@@ -1,6 +1,6 @@
 //! Prints generated documents that the gateway accepts, with the values that it parses from them,
-//! for comparison with other languages' parsers in `.ci/peers`. The output is not JSON, because the
-//! expected values must not pass through the parser under test.
+//! for comparison with other languages' parsers in `tests/interop`. The output is not JSON, because
+//! the expected values must not pass through the parser under test.
 //!
 //! Each document is a line with `doc` and its bytes in hex, then one line (kind, path, value) for
 //! every scalar and every empty array or object. A path segment is `k` and the key's bytes, or `i`

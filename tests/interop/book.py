@@ -42,7 +42,7 @@ def make(work):
         grant = gate.grant("one", "time", "p")
         steps = [{"list": True}, {"call": "get_current_time", "arguments": {"timezone": "UTC"}}]
         steps += [{"call": "convert_time", "arguments": {}}] + steps[1:] * 9
-        client = [sys.executable, str(TREE / ".ci/peers/client.py")]
+        client = [sys.executable, str(TREE / "tests/interop/client.py")]
         client += [grant["endpoint"], grant["token"], json.dumps(steps)]
         subprocess.run(client, check=True, capture_output=True, timeout=90)
     finally:
