@@ -43,7 +43,7 @@ server.run("streamable-http", port=int(sys.argv[1]))"""
 SERVERS = {
     "fastmcp": [*PYTHON, "from fastmcp import FastMCP" + SERVE],
     "Python SDK": [*PYTHON, "from mcp.server import MCPServer" + SERVE],
-    "TypeScript SDK": ["node", str(PEERS / "everything.mjs")],
+    "TypeScript SDK": ["node", str(PEERS / "conformance_server.mjs")],
 }
 # Calls a second, and the p50 in milliseconds.
 Figures = tuple[float, float]

@@ -15,7 +15,7 @@ import {
   sees,
   submit,
 } from "./browser.mjs";
-import { Company } from "./company.mjs";
+import { Company } from "./fixture.mjs";
 
 const [browser, company] = await Promise.all([launch(), new Company().startEmpty(false)]);
 after(() => Promise.all([browser.close(), company.remove()]));

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, afterEach, test } from "node:test";
 import { audit, faults, go, launch, open, press, sees } from "./browser.mjs";
-import { Company, POLICY } from "./company.mjs";
+import { Company, POLICY } from "./fixture.mjs";
 
 const [browser, company] = await Promise.all([launch(), new Company().setUp()]);
 after(() => Promise.all([browser.close(), company.remove()]));

@@ -15,7 +15,7 @@ import {
   sees,
   submit,
 } from "./browser.mjs";
-import { Company, POLICY, run } from "./company.mjs";
+import { Company, POLICY, run } from "./fixture.mjs";
 
 const [browser, company] = await Promise.all([launch(), new Company().setUp()]);
 after(() => Promise.all([browser.close(), company.remove()]));

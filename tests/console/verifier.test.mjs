@@ -6,9 +6,9 @@ import { lstatSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync 
 import { dirname } from "node:path";
 import { after, test } from "node:test";
 import { audit, faults, launch, open, press, sees } from "./browser.mjs";
-import { edited, NEUTRAL, weaklySigned } from "./edits.mjs";
+import { edited, NEUTRAL, weaklySigned } from "./log-mutations.mjs";
 
-/** @typedef {import("./edits.mjs").Files} Files */
+/** @typedef {import("./log-mutations.mjs").Files} Files */
 
 const AUDIT = `${process.env.TREE}/storage/audit`;
 const browser = await launch();

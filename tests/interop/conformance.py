@@ -10,7 +10,7 @@ import sys
 import tempfile
 import time
 
-from gate import Gate
+from gateway import Gate
 
 PEERS = pathlib.Path(sys.argv[1])
 TOLLBOOK = sys.argv[2]
@@ -77,7 +77,7 @@ def checks(port, revision, work, name):
 
 def main():
     work = pathlib.Path(tempfile.mkdtemp(prefix="tollbook-conformance-"))
-    server = str(PEERS / "everything.mjs")
+    server = str(PEERS / "conformance_server.mjs")
     started, failed = [], False
     try:
         gate = Gate(TOLLBOOK, work)
@@ -96,7 +96,7 @@ def main():
         for name, grant in grants.items():
             ports[name] = free_port()
             url, prefix = (grant["address"], "http") if name == "merged" else (grant["endpoint"], "")
-            adds = [NODE, str(PEERS / "token.mjs"), str(ports[name]), url, grant["token"], prefix]
+            adds = [NODE, str(PEERS / "token_proxy.mjs"), str(ports[name]), url, grant["token"], prefix]
             started.append(subprocess.Popen(adds))
             listens(ports[name])
         for revision in REVISIONS:

@@ -13,7 +13,7 @@ import tempfile
 import threading
 import time
 
-from gate import Gate
+from gateway import Gate
 
 HERE = pathlib.Path(__file__).parent
 PEERS = pathlib.Path(sys.argv[1])

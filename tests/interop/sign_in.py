@@ -91,8 +91,8 @@ def start_company() -> None:
         CLIENT_SECRET=os.urandom(16).hex(),
     )
     ports = {"provider": PROVIDER, "notes": NOTES, "shop": SHOP, "balancer": BALANCER}
-    start("shop", NODE, str(PEERS / "everything.mjs"), str(SHOP))
-    start("company", NODE, str(PEERS / "company.mjs"), json.dumps({**ports, "nodes": NODES}))
+    start("shop", NODE, str(PEERS / "conformance_server.mjs"), str(SHOP))
+    start("company", NODE, str(PEERS / "sso_services.mjs"), json.dumps({**ports, "nodes": NODES}))
     wait_for("company", "listening")
 
 

@@ -1,5 +1,5 @@
 //! Golden logs, byte for byte. Later versions must still verify them, and
-//! `tests/interop/book.py` gives them to both verifiers.
+//! `tests/interop/compare_verifiers.py` gives them to both verifiers.
 
 use std::fs;
 use std::io::Write;

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { go, launch, open, press, sees } from "./browser.mjs";
-import { Company, run } from "./company.mjs";
+import { Company, run } from "./fixture.mjs";
 
 const RECORDS = Number(process.env.RECORDS ?? 100_000);
 const [GRANTS, SERVERS] = [10_000, 200];

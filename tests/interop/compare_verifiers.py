@@ -2,8 +2,8 @@
 of random edits of it, the name of the failed check included. And the second finds every flipped bit
 of a frame of each kind and of every note.
 
-    book.py VERIFY EDITS [DIR ...]
-    book.py VERIFY --as-they-are DIR ...
+    compare_verifiers.py VERIFY EDITS [DIR ...]
+    compare_verifiers.py VERIFY --as-they-are DIR ...
 
 VERIFY is the program `tollbook-verify`, DIR a node's directory. Without one, a gate makes a log.
 The second form edits nothing; a file `kept` in DIR is the auditor's checkpoint."""
@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 
-from gate import Gate
+from gateway import Gate
 
 TREE = pathlib.Path(__file__).parents[2]
 sys.path.insert(0, str(TREE / "storage/audit"))

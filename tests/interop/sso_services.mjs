@@ -1,6 +1,6 @@
 // What stands around three nodes in a company: its provider (npm's oidc-provider), a server that
 // takes only that provider's tokens, and a balancer that changes the node at each request.
-//   node company.mjs '{"provider":PORT,"notes":PORT,"shop":PORT,"balancer":PORT,"nodes":[PORT]}'
+//   node sso_services.mjs '{"provider":PORT,"notes":PORT,"shop":PORT,"balancer":PORT,"nodes":[PORT]}'
 // `cert.pem` and `key.pem` are in the working directory.
 import { existsSync, readFileSync } from "node:fs";
 import http from "node:http";

@@ -1,5 +1,5 @@
 // Adds a grant's token to each request, because the conformance suite knows no tokens:
-//   node token.mjs PORT URL TOKEN [PREFIX]
+//   node token_proxy.mjs PORT URL TOKEN [PREFIX]
 // The suite also has fixed names for tools and prompts. With PREFIX, names get it on their way to
 // the gateway, and lose it on their way back. All else passes as it is.
 import http from "node:http";

@@ -1,7 +1,7 @@
 // A server with what the conformance suite calls, on npm's @modelcontextprotocol/server: each tool,
 // resource and prompt does what its scenario asks for.
-//   node everything.mjs PORT      over HTTP, at /mcp
-//   node everything.mjs stdio     as a program
+//   node conformance_server.mjs PORT      over HTTP, at /mcp
+//   node conformance_server.mjs stdio     as a program
 import { randomUUID } from "node:crypto";
 import {
   acceptedContent, classifyInboundRequest, CLIENT_CAPABILITIES_META_KEY, createMcpHandler,

@@ -16,7 +16,7 @@ import time
 import types
 import urllib.parse
 
-from gate import Gate
+from gateway import Gate
 from relay import Relay, Reply
 
 HERE = pathlib.Path(__file__).parent
