@@ -8,6 +8,7 @@ import sys
 
 import uvicorn
 from mcp.server.mcpserver import Context, MCPServer
+
 from verify import RequireGateway
 
 

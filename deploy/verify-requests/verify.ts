@@ -1,6 +1,6 @@
 // Rejects every request that did not come through the Tollbook gateway. Needs `jose`.
 import { createHash } from "node:crypto";
-import { createRemoteJWKSet, jwtVerify, type JWTPayload } from "jose";
+import { createRemoteJWKSet, type JWTPayload, jwtVerify } from "jose";
 
 export interface Gateway {
   /** `issuer` and `jwks`, as `tollbook signing-key list` prints them. */

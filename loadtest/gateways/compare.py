@@ -111,9 +111,7 @@ class Comparison:
             row.cells[name], gateways[name] = Cell(), cluster
         return gateways
 
-    def round(
-        self, gateways: dict[str, Gateway], workload: Workload, row: Row, number: int
-    ) -> None:
+    def round(self, gateways: dict[str, Gateway], workload: Workload, row: Row, number: int) -> None:
         """Round 0 is the warm-up. Each round starts with another gateway."""
         names = [name for name in gateways if not row.cells[name].missing]
         first = number % max(len(names), 1)

@@ -84,9 +84,7 @@ def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds:
     return Run(figures, successes, failure if failures or socket_errors else None)
 
 
-def fixed_rate(
-    machine: Machine, gateway: Gateway, workload: Workload, seconds: float, generator: Path
-) -> Run:
+def fixed_rate(machine: Machine, gateway: Gateway, workload: Workload, seconds: float, generator: Path) -> Run:
     """Latency counts from when each call was due."""
     endpoint = gateway.endpoint
     with ExitStack() as stack:
@@ -129,9 +127,7 @@ def settle(gateway: Gateway) -> None:
             return
 
 
-def measure(
-    machine: Machine, gateway: Gateway, workload: Workload, seconds: float, generator: Path
-) -> Figures:
+def measure(machine: Machine, gateway: Gateway, workload: Workload, seconds: float, generator: Path) -> Figures:
     """Fails if any call fails. Tollbook also gets calls that its policy must deny."""
     if workload.load == "none":
         return {"memory_mb": gateway.processes[0].memory_mb()} if gateway.processes else {}

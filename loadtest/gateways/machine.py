@@ -52,9 +52,7 @@ def unprofiled() -> dict[str, str]:
 
 
 def output_of(command: Command) -> str:
-    done = subprocess.run(
-        command, capture_output=True, text=True, env=unprofiled(), stdin=subprocess.DEVNULL
-    )
+    done = subprocess.run(command, capture_output=True, text=True, env=unprofiled(), stdin=subprocess.DEVNULL)
     if done.returncode:
         words = " ".join(map(str, command))
         raise BenchmarkError(f"`{words}` failed: {done.stderr.strip() or done.stdout.strip()}")
@@ -76,9 +74,7 @@ class Process:
         self.log = log
         pinned = ["taskset", "--cpu-list", ",".join(map(str, cores)), *map(str, command)]
         with log.open("wb") as file:
-            self.child = subprocess.Popen(
-                pinned, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=environment
-            )
+            self.child = subprocess.Popen(pinned, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=environment)
         stack.callback(self.child.wait)
         stack.callback(self.child.kill)
 

@@ -32,9 +32,7 @@ class Monitoring:
 
     def attach(self, cluster: Cluster) -> None:
         url, ca = f"https://127.0.0.1:{self.export_port}", self.machine.certificate
-        cluster.command(
-            "destination", "add", "siem", "--type=http", "--url", url, "--receiver-ca-file", ca
-        )
+        cluster.command("destination", "add", "siem", "--type=http", "--url", url, "--receiver-ca-file", ca)
         token = (cluster.nodes[0] / "admin.token").read_text().strip()
         url = f"http://127.0.0.1:{cluster.admin_ports[0]}/metrics"
         request = Request(url, headers={"Authorization": f"Bearer {token}"})
@@ -61,13 +59,8 @@ class Monitoring:
             raise BenchmarkError("a scrape of the metrics failed")
         self.stopped.set()
         self.scraper.join()
-        sent, dropped = (
-            self.value(f'traced_calls_total{{result="{it}"') for it in ("sent", "dropped")
-        )
-        summary = (
-            f"{sent:,.0f} calls traced, {dropped:,.0f} dropped; "
-            f"export lag at most {self.highest_lag:.1f} s"
-        )
+        sent, dropped = (self.value(f'traced_calls_total{{result="{it}"') for it in ("sent", "dropped"))
+        summary = f"{sent:,.0f} calls traced, {dropped:,.0f} dropped; export lag at most {self.highest_lag:.1f} s"
         if dropped or not sent or self.highest_lag > LAG_SECONDS_MAX:
             raise BenchmarkError(f"monitoring did not keep up: {summary}")
         progress(f"  {summary}")

@@ -38,9 +38,7 @@ LIST_RESULT = {
 CALL_RESULT = {"resultType": "complete", "content": [{"type": "text", "text": "refunded @"}]}
 
 
-def start_nginx(
-    stack: ExitStack, folder: Path, cores: Sequence[int], http: str, main: str = ""
-) -> Process:
+def start_nginx(stack: ExitStack, folder: Path, cores: Sequence[int], http: str, main: str = "") -> Process:
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     temporary = " ".join(f"{kind}_temp_path {kind};" for kind in kinds)
     (folder / "nginx.conf").write_text(f"""
@@ -124,9 +122,7 @@ class Upstream:
         self.endpoint = Endpoint(free_port(), tls=workload.tls)
         http = server_configuration(listen(machine, self.endpoint.port, workload.tls), workload)
         cores = machine.load_cores(workload.nodes)
-        self.process = start_nginx(
-            stack, self.folder, cores, http, f'load_module "{echo_module()}";'
-        )
+        self.process = start_nginx(stack, self.folder, cores, http, f'load_module "{echo_module()}";')
         self.process.wait_for_port(self.endpoint.port)
 
     def stop(self) -> Path:

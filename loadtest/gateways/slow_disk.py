@@ -74,15 +74,12 @@ class Scenario:
         }
         return slow | ({"SYNC_STALL_FILE": str(self.stall_file)} if node == 0 else {})
 
-    def observe(
-        self, phase: str, cluster: Cluster, workload: Workload, seconds: float, stalls: bool
-    ) -> Run:
+    def observe(self, phase: str, cluster: Cluster, workload: Workload, seconds: float, stalls: bool) -> Run:
         """Probes the first node under load, and notes each response that is late or wrong."""
         progress(f"{phase}: {seconds:g} s of load")
         with ExitStack() as stack:
             probes = [
-                (check, Probe(stack, Client(self.machine, check.endpoint), check.body))
-                for check in checks(cluster)
+                (check, Probe(stack, Client(self.machine, check.endpoint), check.body)) for check in checks(cluster)
             ]
             run = closed_loop(self.machine, cluster, workload, seconds)
         cluster.successes += run.successes

@@ -80,13 +80,9 @@ WORKLOADS = {
     "sse": Workload("response as a server-sent event", events=True),
     "call-64k": Workload("call of 64 KB", call_bytes=64 << 10),
     "result-32k": Workload("result of 32 KB", result_bytes=32 << 10),
-    "slow-server": Workload(
-        "server takes 50 ms, 1,000 connections", connections=1000, delay_seconds=0.05
-    ),
+    "slow-server": Workload("server takes 50 ms, 1,000 connections", connections=1000, delay_seconds=0.05),
     "one-client": Workload("one client", connections=1, figures=("p50_us", "cpu_us"), direct=True),
-    "rate-2000": Workload(
-        "2,000 calls a second", load="fixed", rate=2000, figures=LATENCY, direct=True
-    ),
+    "rate-2000": Workload("2,000 calls a second", load="fixed", rate=2000, figures=LATENCY, direct=True),
     "half-rate": Workload("half of the highest rate", load="half", figures=LATENCY),
     "tls": Workload("TLS on both sides", tls=True, figures=("rate", "cpu_us")),
     "three-nodes": Workload("three nodes", nodes=3, figures=("rate", "cpu_us", "leader_cpu_us")),
@@ -97,15 +93,9 @@ WORKLOADS = {
         at_follower=True,
         figures=("rate", "leader_serial_us", "follower_serial_us"),
     ),
-    "capture": Workload(
-        "arguments of 414 bytes", call_bytes=ENVELOPE_BYTES + 414, compares_capture=True
-    ),
-    "monitoring": Workload(
-        "with metrics, traces and an export", compares_monitoring=True, figures=("rate", "cpu_us")
-    ),
-    "one-endpoint": Workload(
-        "39 servers behind one URL", compares_endpoints=True, figures=("rate", "cpu_us")
-    ),
+    "capture": Workload("arguments of 414 bytes", call_bytes=ENVELOPE_BYTES + 414, compares_capture=True),
+    "monitoring": Workload("with metrics, traces and an export", compares_monitoring=True, figures=("rate", "cpu_us")),
+    "one-endpoint": Workload("39 servers behind one URL", compares_endpoints=True, figures=("rate", "cpu_us")),
 }
 
 

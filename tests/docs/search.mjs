@@ -16,7 +16,9 @@ for (const prefix of ["elasticlunr", "searchindex"]) {
 const { elasticlunr, search } = browser;
 const index = elasticlunr.Index.load(search.index);
 
-const rows = readFileSync(new URL("search.tsv", import.meta.url), "utf8").trim().split("\n");
+const rows = readFileSync(new URL("search.tsv", import.meta.url), "utf8")
+  .trim()
+  .split("\n");
 for (const [term, page] of rows.map((row) => row.split("\t"))) {
   const found = index.search(term, search.search_options).slice(0, RESULTS);
   const urls = found.map((result) => search.doc_urls[result.ref]);
