@@ -20,12 +20,30 @@ END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --
 
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
-	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar
+	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
+	suite interop all-benchmarks
 
-help: ## List the targets
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
+# The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
+# and `#bench` in `make bench NAME=list`.
+define list
+sed -n 's/^\([a-z-]*\):.* #$1 /\1\t/p' Makefile | expand -t 16
+endef
+# Runs the target $2 if it has the marker $1, and otherwise lists the targets that have it.
+define run_named
+if $(call list,$1) | cut -d ' ' -f 1 | grep -Fx -- '$2' >/dev/null; then \
+	$(MAKE) --no-print-directory '$2'; \
+else \
+	{ echo 'usage: make $1 NAME=..., with one of these names:'; $(call list,$1); } >&2; exit 2; \
+fi
+endef
+# Some systems have a NAME in their environment.
+name = $(if $(filter command line,$(origin NAME)),$(NAME))
 
-setup: ## Install what a build needs and this machine lacks
+help:
+	@$(call list,#)
+
+# Installs what a build needs and this machine lacks.
+setup:
 	@bash .ci/setup
 
 build: setup ## Release builds of `tollbook` and `tollbook-verify`
@@ -56,7 +74,7 @@ test: setup ## All tests that need no other program
 	suite=$$(bash .ci/schema-suite) && TOLLBOOK_SCHEMA_SUITE="$$suite" \
 		$(CARGO) test --locked --workspace --test policy -- --ignored public_suite
 
-lint: setup ## Formatting, lints, dependency licences, scripts, workflows and the manual's terms
+lint: setup ## Check formatting, lints, licences, scripts, workflows and the manual's terms
 	python3 -B tests/docs/terms.py
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
@@ -69,42 +87,52 @@ docs: ## Build the manual as a searchable site, and check its links and its sear
 	node tests/docs/search.mjs $(CARGO_TARGET_DIR)/manual
 	@echo 'open $(CARGO_TARGET_DIR)/manual/index.html'
 
-cli-reference: setup ## Generate docs/reference/cli.md from the help
+# The part of `make generated` that writes docs/reference/cli.md.
+cli-reference: setup
 	TOLLBOOK_BLESS=1 $(CARGO) test --locked --workspace --lib the_cli_reference
 
 generated: setup ## Generate the CLI and metrics references, openapi.json and the JSON Schema
 	TOLLBOOK_BLESS=1 $(CARGO) test --locked --workspace --lib -- the_cli_reference the_stored_
 
-end-to-end: setup ## The tests that start `tollbook`, against the release binary
+suite: ## Run the slow test suite NAME=...; without NAME, list the suites
+	+@$(call run_named,suite,$(name))
+
+bench: ## Run the benchmarks, or only NAME=...; NAME=list lists them
+	+@$(call run_named,bench,$(or $(name),all-benchmarks))
+
+end-to-end: setup #suite The tests that start `tollbook`, against the release binary
 	$(ALL_PROGRAMS)
 	$(END_TO_END) --test 'cli*' --test demo --test docs --test durable
 
-deploy-test: packages ## Install and run what is in dist/: systemd, image, Helm chart; needs root
+deploy-test: packages #suite Install and run what is in dist/: systemd, image, Helm chart; needs root
 	bash tests/deploy/run
 
-test-packages: setup ## Package the test binaries, and run the deployment SUITES on them; needs root
+test-packages: setup #suite Package the test binaries, and run the deployment SUITES on them; needs root
 	$(CARGO) build --locked --profile test --workspace --bins
 	tests/deploy/package-test-binaries $(CARGO_TARGET_DIR)/debug $(or $(SUITES),files image chart)
 
-peers: setup ## Real MCP clients and servers through the gateway (installs them first)
+interop: setup #suite Real MCP clients and servers through the gateway (installs them first)
 	$(ALL_PROGRAMS) --examples
 	bash tests/interop/run
 
-console: setup ## The console in Chromium, and its verifier compared with `tollbook-verify`
+# The former name.
+peers: interop
+
+console: setup #suite The console in Chromium, and its verifier compared with `tollbook-verify`
 	$(ALL_PROGRAMS)
 	bash tests/console/run
 
-gateways: setup ## Throughput and latency compared with Envoy, mcp-proxy and nginx: 9 minutes
+gateways: setup #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 9 minutes
 	bash .ci/mcp-proxy
 	$(ALL_PROGRAMS)
 	loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook \
 		$(or $(GATEWAYS),--figures docs/figures)
 
-slow-disk: setup ## Nodes under load must respond in time while their syncs are slow or stall
+slow-disk: setup #suite Nodes under load must respond in time while their syncs are slow or stall
 	$(ALL_PROGRAMS)
 	loadtest/gateways/run slow-disk --tollbook $(PROGRAMS)/tollbook
 
-bench: gateways ## All benchmarks, with charts: other gateways, etcd and the previous release
+all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and every microbenchmark
 	bash .ci/unpack etcd-server etcd
 	.ci/install valgrind valgrind
 	$(ALL_PROGRAMS)
@@ -124,64 +152,64 @@ bench: gateways ## All benchmarks, with charts: other gateways, etcd and the pre
 	$(PROGRAMS)/book
 
 # Cedar has a target folder of its own: it builds some of the same crates with other features.
-comparison: setup ## A decision's cost compared with serde_json's and Cedar's (builds Cedar first)
+comparison: setup #bench A decision's cost compared with serde_json's and Cedar's (builds Cedar first)
 	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
 		$(CARGO) run --locked --release
 
-cedar: setup ## Random translations to and from Cedar, checked against the `cedar-policy` crate
+cedar: setup #suite Random translations to and from Cedar, checked against the `cedar-policy` crate
 	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
 		$(CARGO) run --locked --profile $(PROFILE) --bin translation -- 200000 $(or $(PROPTEST_RNG_SEED),1)
 
-instructions: setup ## Instructions of one decision and one call, by valgrind; fails if they rise
+instructions: setup #bench Instructions of one decision and one call, by valgrind; fails if they rise
 	.ci/install valgrind valgrind
 	$(RELEASE) build --locked --release --workspace --bins
 	bench/instructions
 
-decisions: setup ## The same for decisions only, which needs no release build of the gateway
+decisions: setup #bench The same for decisions only, which needs no release build of the gateway
 	.ci/install valgrind valgrind
 	$(CARGO) build --locked --release -p tollbook-bench --bin decision
 	bench/instructions --decisions
 
-openapi: setup ## Generated requests to every admin route, checked against openapi.json
+openapi: setup #suite Generated requests to every admin route, checked against openapi.json
 	$(ALL_PROGRAMS)
 	bash tests/openapi/run
 
-monitoring: setup ## Alerts, exports, notifications and traces, with Prometheus, rsyslog and SDKs
+monitoring: setup #suite Alerts, exports, notifications and traces, with Prometheus, rsyslog and SDKs
 	$(ALL_PROGRAMS)
 	bash tests/monitoring/run
 
-fuzz: setup ## Run each fuzz target for FUZZ_SECONDS (60)
+fuzz: setup #suite Run each fuzz target for FUZZ_SECONDS (60)
 	bash tests/fuzz/run
 
-sim: setup ## Simulated clusters under faults, of SEEDS (0..600)
+sim: setup #suite Simulated clusters under faults, of SEEDS (0..600)
 	$(ALL_PROGRAMS)
 	$(PROGRAMS)/tollbook-sim --seeds $(or $(SEEDS),0..600)
 
-planted: setup ## Bugs planted one at a time, and the seeds that find each
+planted: setup #suite Bugs planted one at a time, and the seeds that find each
 	$(CARGO) run --locked --release -p tollbook-sim --features planted -- --planted
 
-chaos: setup ## Three real nodes under the faults of SEED (1), for CHAOS_SECONDS (60)
+chaos: setup #suite Three real nodes under the faults of SEED (1), for CHAOS_SECONDS (60)
 	$(ALL_PROGRAMS)
 	$(PROGRAMS)/loadtest chaos --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 	$(PROGRAMS)/loadtest credentials --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test cli_cluster ::chaos -- --nocapture --test-threads 1
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test gate aggregate:: -- --nocapture
 
-crashes: setup ## A real node killed at every kind of write it makes, KILLS (50) times; needs root
+crashes: setup #suite A real node killed at every kind of write it makes, KILLS (50) times; needs root
 	$(ALL_PROGRAMS)
 	python3 tests/crashes/run.py $(PROGRAMS) --kills $(or $(KILLS),50)
 
-upgrade: setup ## Three nodes of the previous release, upgraded one by one under load
+upgrade: setup #suite Three nodes of the previous release, upgraded one by one under load
 	previous=$$(PROFILE=$(PROFILE) bash tests/upgrade/previous) && $(ALL_PROGRAMS) && \
 		$(PROGRAMS)/loadtest upgrade --from "$$previous"
 
-speed: setup ## Three nodes' times under load, compared with etcd: half an hour, or what SPEED says
+speed: setup #bench Three nodes' times under load, compared with etcd: half an hour, or what SPEED says
 	bash .ci/unpack etcd-server etcd
 	$(ALL_PROGRAMS)
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),--figures docs/figures)
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade peers openapi monitoring cedar fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop openapi monitoring cedar fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 $(CARGO) test --locked --workspace --test policy \
 		oracle -- --nocapture
 
