@@ -17,6 +17,9 @@ BUILD = $(if $(filter release,$(PROFILE)),$(RELEASE),$(CARGO)) build --locked --
 ALL_PROGRAMS = $(BUILD) --workspace --bins
 # The end-to-end tests start this binary in place of the debug build.
 END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --workspace
+# The releases that users may still run: 0.1.0 and 0.7.0. Never remove one to make an upgrade pass.
+UPGRADE_FROM ?= 280aea7 8f446683
+PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
@@ -136,7 +139,7 @@ all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and eve
 	bash .ci/unpack etcd-server etcd
 	.ci/install valgrind valgrind
 	$(ALL_PROGRAMS)
-	before=$$(bash tests/upgrade/previous) && \
+	before=$$($(PREVIOUS) $(firstword $(UPGRADE_FROM))) && \
 		bench/instructions --before "$$before"
 	$(PROGRAMS)/loadtest targets
 	$(PROGRAMS)/loadtest speed curves --figures docs/figures
@@ -199,9 +202,13 @@ crashes: setup #suite A real node killed at every kind of write it makes, KILLS 
 	$(ALL_PROGRAMS)
 	python3 tests/crashes/run.py $(PROGRAMS) --kills $(or $(KILLS),50)
 
-upgrade: setup #suite Three nodes of the previous release, upgraded one by one under load
-	previous=$$(PROFILE=$(PROFILE) bash tests/upgrade/previous) && $(ALL_PROGRAMS) && \
-		$(PROGRAMS)/loadtest upgrade --from "$$previous"
+# The earlier releases are built first, because each build overwrites `tollbook` in the target folder.
+upgrade: setup #suite Three nodes of each release in UPGRADE_FROM, upgraded one by one under load
+	for commit in $(UPGRADE_FROM); do $(PREVIOUS) $$commit || exit; done
+	$(ALL_PROGRAMS)
+	for commit in $(UPGRADE_FROM); do \
+		previous=$$($(PREVIOUS) $$commit) && $(PROGRAMS)/loadtest upgrade --from "$$previous" || exit; \
+	done
 
 speed: setup #bench Three nodes' times under load, compared with etcd: half an hour, or what SPEED says
 	bash .ci/unpack etcd-server etcd
