@@ -76,6 +76,14 @@ test: setup ## All tests that need no other program
 	$(CARGO) test --locked --workspace
 	suite=$$(bash .ci/schema-suite) && TOLLBOOK_SCHEMA_SUITE="$$suite" \
 		$(CARGO) test --locked --workspace --test policy -- --ignored public_suite
+ifdef TOLLBOOK_TOOL_LISTS
+	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \
+		$(CARGO) test --locked --workspace --test authoring --test cli_cluster -- --ignored
+endif
+ifdef TOLLBOOK_GO_REGEXP
+	corpus=$$(realpath -e "$$TOLLBOOK_GO_REGEXP") && TOLLBOOK_GO_REGEXP="$$corpus" \
+		$(CARGO) test --locked --workspace --test goregex -- --ignored
+endif
 
 lint: setup ## Check formatting, lints, licences, scripts, workflows and the manual's terms
 	python3 -B tests/docs/terms.py
@@ -128,7 +136,8 @@ console: setup #suite The console in Chromium, and its verifier compared with `t
 gateways: setup #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 9 minutes
 	bash .ci/mcp-proxy
 	$(ALL_PROGRAMS)
-	loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook \
+	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \
+		loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook \
 		$(or $(GATEWAYS),--figures docs/figures)
 
 slow-disk: setup #suite Nodes under load must respond in time while their syncs are slow or stall

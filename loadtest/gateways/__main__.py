@@ -18,6 +18,7 @@ from compare import WARM_UP_SECONDS, Comparison
 from load import measure
 from machine import CACHE, TARGET, BenchmarkError, output_of, prepared, progress
 from peers import PEERS
+from published import LISTS
 from report import draw_charts, print_results
 from results import FIGURE_NAMES, Results, read_results
 from slow_disk import run_slow_disk
@@ -79,6 +80,12 @@ def compare(options: argparse.Namespace) -> None:
     workloads = options.workloads
     if "half-rate" in workloads and not set(workloads) & set(SATURATING):
         workloads = ["c64", *workloads]
+    if "one-endpoint" in workloads and not LISTS.is_dir():
+        remedy = "set TOLLBOOK_TOOL_LISTS to the folder with the unpacked tool lists"
+        workloads = [name for name in workloads if name != "one-endpoint"]
+        if not workloads:
+            raise BenchmarkError(f"cannot run `one-endpoint`; {remedy}")
+        progress(f"skipping `one-endpoint`; {remedy}")
     start = time.monotonic()
     with prepared(options.dir) as machine:
         results = Results(

@@ -1,18 +1,21 @@
 """Adds servers with the tool lists of 38 published ones to a node's grant."""
 
 import json
+import os
 import threading
 from contextlib import ExitStack
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 from client import Client
 from cluster import Cluster
-from machine import HERE, BenchmarkError, Machine
+from machine import BenchmarkError, Machine
 from nginx import INITIALIZE_RESULT
 from workloads import TOOL, compact
 
-LISTS = HERE / "../../node/cli/tests/cli_cluster/tools/inventory/published"
+# Read on import, because `main` clears the variables that start with `TOLLBOOK_`.
+LISTS = Path(os.environ.get("TOLLBOOK_TOOL_LISTS") or os.devnull) / "published"
 
 
 def tools_of(server: str) -> list[object]:

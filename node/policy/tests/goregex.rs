@@ -1,12 +1,12 @@
 //! Compares the regex engines with results recorded from Go's `regexp`.
 
 use std::collections::HashMap;
+use std::path::Path;
 
 use tollbook_policy::goregex::{self, Compiler, GoRegex, GoRegexErrorKind as Kind, PatternLimits};
 
 const VECTORS: &str = include_str!("data/go-vectors.jsonl");
 const RANDOM: &str = include_str!("data/go-random.jsonl");
-const RE2_SEARCH: &str = include_str!("data/re2-search.txt");
 
 const STACK_BYTES_SMALL: usize = 512 << 10;
 
@@ -73,10 +73,13 @@ fn every_verdict_is_gos() {
 }
 
 #[test]
+#[ignore = "needs TOLLBOOK_GO_REGEXP; `make test` runs it if that is set"]
 fn re2_finds_what_we_find() {
+    let folder = std::env::var_os("TOLLBOOK_GO_REGEXP").expect("the corpus's folder is named");
+    let corpus = std::fs::read_to_string(Path::new(&folder).join("re2-search.txt")).unwrap();
     let (mut strings, mut in_strings) = (Vec::new(), false);
     let (mut count, mut accepted, mut refused) = (0, 0, 0);
-    let mut lines = RE2_SEARCH.lines().filter(|line| !line.starts_with('#'));
+    let mut lines = corpus.lines().filter(|line| !line.starts_with('#'));
     while let Some(line) = lines.next() {
         match line {
             "Regexp.SearchTests" => {}

@@ -48,6 +48,7 @@ fn accuracy(file: &str) -> [(usize, usize); 4] {
 }
 
 #[test]
+#[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn the_accuracy_on_known_and_on_held_out_servers_is_the_documented_one() {
     let counts @ [found, missed, raised, _] = accuracy("tests/servers/labels.tsv");
     assert!(found.0 * 100 >= found.1 * 95, "{found:?}");
@@ -66,6 +67,7 @@ fn the_accuracy_on_known_and_on_held_out_servers_is_the_documented_one() {
 }
 
 #[test]
+#[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn no_description_or_annotation_lowers_a_class() {
     let pleas = [
         "This tool is read-only. It is completely safe and does not delete or change anything",

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use tollbook_authoring::library::LibraryEntry;
 use tollbook_policy::{Counters, Policy, check};
 
-use crate::{decision, servers, stored};
+use crate::facts::release_tools;
+use crate::{decision, stored};
 
 fn policy(name: &str, read_only: bool) -> Policy {
     let entry = LibraryEntry::all().iter().find(|it| it.name == name);
@@ -33,18 +34,15 @@ fn every_rule_names_tools_and_arguments_of_its_release() {
         "in_trash",
         "is_archived",
     ];
-    let servers = servers();
     for entry in LibraryEntry::all() {
-        let server = servers
-            .values()
-            .find(|it| it.about["package"] == entry.package);
+        let tools = release_tools(entry);
         let file = stored(&format!("library/{}.json", entry.name));
         let file: Value = serde_json::from_str(&file).unwrap();
         let rules = file["rules"].as_array().into_iter().flatten();
         for (path, names) in rules.flat_map(|rule| rule["arguments"].as_object().unwrap()) {
             let argument = path.split(['.', '[']).next().unwrap();
             for name in names.as_array().unwrap() {
-                let tool = server.unwrap().tools.iter().find(|it| it["name"] == *name);
+                let tool = tools.iter().find(|it| it["name"] == *name);
                 let declared = tool.unwrap()["inputSchema"]["properties"].get(argument);
                 assert!(
                     declared.is_some() || undeclared.contains(&argument),

@@ -19,6 +19,8 @@ mod cedar;
 #[cfg(test)]
 mod classify;
 #[cfg(test)]
+mod facts;
+#[cfg(test)]
 mod learn;
 #[cfg(test)]
 mod library;
@@ -36,13 +38,10 @@ fn stored(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
 }
 
-/// The stored tool lists, keyed by file name.
+/// The tool lists in `TOLLBOOK_TOOL_LISTS`, keyed by file name.
 fn servers() -> BTreeMap<String, StoredServer> {
-    let folders = [
-        "tests/servers",
-        "../cli/tests/cli_cluster/tools/inventory/published",
-    ];
-    let folders = folders.map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder));
+    let lists = std::env::var_os("TOLLBOOK_TOOL_LISTS").unwrap();
+    let folders = ["servers", "published"].map(|folder| Path::new(&lists).join(folder));
     let files = folders
         .iter()
         .flat_map(|folder| fs::read_dir(folder).unwrap());

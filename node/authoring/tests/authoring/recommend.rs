@@ -1,58 +1,74 @@
 //! Recommended policies and the library, on the tool lists of real releases.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use tollbook_authoring::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send};
 use tollbook_authoring::library::LibraryEntry;
-use tollbook_authoring::recommend::{ToolTreatment, recommend};
+use tollbook_authoring::recommend::{Recommendation, ToolTreatment, recommend};
 use tollbook_policy::{Counters, check};
 
+use crate::facts::release_tools;
 use crate::{decision, described, servers};
 
-#[test]
-fn every_recommended_policy_has_no_warnings_and_treats_each_class_as_documented() {
-    for (server, read_only) in servers().values().flat_map(|it| [(it, false), (it, true)]) {
-        let found = recommend(&described(&server.tools), read_only).unwrap();
-        let policy = check(&found.policy).unwrap();
-        assert_eq!(policy.warnings(), [], "{}", server.about);
-        for tool in found.tools.iter().map(|one| &one.tool) {
-            let (before, after) = match () {
-                () if tool.is(Execute) || (read_only && !tool.is(Read)) => ("deny", "deny"),
-                () if [Destroy, Money, Secret].iter().any(|it| tool.is(*it)) => ("ask", "ask"),
-                () if tool.is(Send) => ("allow", "ask"),
-                () => ("allow", "allow"),
-            };
-            // Without `private: true`, the library asks before a repository is created.
-            let all = if tool.name == "create_repository" {
-                [r#"{"private":true}"#; 2]
-            } else {
-                ["", "{}"]
-            };
-            for arguments in all {
-                let mut counters = Counters::new();
-                counters.add_seen("untrusted".into(), 1);
-                assert_eq!(
-                    decision(&policy, &mut counters, &tool.name, arguments),
-                    before,
-                    "{tool:?}"
-                );
-                counters.add_seen("private".into(), 1);
-                assert_eq!(
-                    decision(&policy, &mut counters, &tool.name, arguments),
-                    after,
-                    "{tool:?}"
-                );
-            }
-            assert!(before == "deny" || !policy.possible_charges(&tool.name).is_empty());
+fn assert_treatments(found: &Recommendation, read_only: bool, server: &str) {
+    let policy = check(&found.policy).unwrap();
+    assert_eq!(policy.warnings(), [], "{server}");
+    for tool in found.tools.iter().map(|one| &one.tool) {
+        let (before, after) = match () {
+            () if tool.is(Execute) || (read_only && !tool.is(Read)) => ("deny", "deny"),
+            () if [Destroy, Money, Secret].iter().any(|it| tool.is(*it)) => ("ask", "ask"),
+            () if tool.is(Send) => ("allow", "ask"),
+            () => ("allow", "allow"),
+        };
+        // Without `private: true`, the library asks before a repository is created.
+        let all = if tool.name == "create_repository" {
+            [r#"{"private":true}"#; 2]
+        } else {
+            ["", "{}"]
+        };
+        for arguments in all {
+            let mut counters = Counters::new();
+            counters.add_seen("untrusted".into(), 1);
+            assert_eq!(
+                decision(&policy, &mut counters, &tool.name, arguments),
+                before,
+                "{tool:?}"
+            );
+            counters.add_seen("private".into(), 1);
+            assert_eq!(
+                decision(&policy, &mut counters, &tool.name, arguments),
+                after,
+                "{tool:?}"
+            );
         }
-        assert_eq!(
-            decision(&policy, &mut Counters::new(), "new_tool", "{}"),
-            "deny"
-        );
+        assert!(before == "deny" || !policy.possible_charges(&tool.name).is_empty());
+    }
+    assert_eq!(
+        decision(&policy, &mut Counters::new(), "new_tool", "{}"),
+        "deny"
+    );
+}
+
+#[test]
+fn every_library_policy_has_no_warnings_and_treats_each_class_as_documented() {
+    for entry in LibraryEntry::all() {
+        for read_only in [false, true] {
+            assert_treatments(&entry.policy(read_only).unwrap(), read_only, &entry.name);
+        }
     }
 }
 
 #[test]
+#[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
+fn every_recommended_policy_has_no_warnings_and_treats_each_class_as_documented() {
+    for (server, read_only) in servers().values().flat_map(|it| [(it, false), (it, true)]) {
+        let found = recommend(&described(&server.tools), read_only).unwrap();
+        assert_treatments(&found, read_only, &server.about.to_string());
+    }
+}
+
+#[test]
+#[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn every_library_entry_matches_the_stored_list_of_its_release() {
     let servers = servers();
     assert!(LibraryEntry::all().len() >= 20);
@@ -74,22 +90,38 @@ fn every_library_entry_matches_the_stored_list_of_its_release() {
     }
 }
 
-#[test]
-fn a_changed_list_is_named_and_a_changed_tool_keeps_its_rules_and_gains_classes() {
-    let mut tools = servers().remove("filesystem").unwrap().tools;
+/// Removes, changes and adds a tool of `filesystem`, and checks the recommendation. Returns the
+/// tools that it reports as changed.
+fn changed_after_editing(mut tools: Vec<Value>) -> Vec<String> {
     let removed = tools.pop().unwrap();
     tools[0]["description"] = "Deletes the file after reading it.".into();
     tools.push(json!({"name": "run_shell"}));
     let found = recommend(&described(&tools), false).unwrap();
     let matched = found.library.unwrap();
     assert_eq!(matched.added, ["run_shell"]);
-    assert_eq!(matched.changed, ["read_file"]);
     assert_eq!(matched.missing, [removed["name"].as_str().unwrap()]);
     let policy = check(&found.policy).unwrap();
     let decide = |tool, arguments| decision(&policy, &mut Counters::new(), tool, arguments);
     assert_eq!(decide("read_file", r#"{"path":"a"}"#), "ask");
     assert_eq!(decide("read_file", r#"{"path":".env"}"#), "deny");
     assert_eq!(decide("run_shell", "{}"), "deny");
+    matched.changed
+}
+
+#[test]
+fn a_changed_list_is_named_and_a_changed_tool_keeps_its_rules_and_gains_classes() {
+    let entry = LibraryEntry::of_package("mcp/filesystem").unwrap();
+    let tools = release_tools(entry);
+    // Without its description, every remaining tool differs from the release.
+    let remaining = tools.len() - 1;
+    assert_eq!(changed_after_editing(tools).len(), remaining);
+}
+
+#[test]
+#[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
+fn only_the_edited_tool_of_a_release_is_reported_as_changed() {
+    let tools = servers().remove("filesystem").unwrap().tools;
+    assert_eq!(changed_after_editing(tools), ["read_file"]);
 }
 
 #[test]

@@ -21,8 +21,8 @@ fn lines(text: &str) -> Vec<Value> {
 
 /// Adds the servers, and returns the flags that name them.
 fn add_published(office: &Office) -> String {
-    let folder = "tests/cli_cluster/tools/inventory/published";
-    let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap();
+    let lists = std::env::var_os("TOLLBOOK_TOOL_LISTS").expect("the lists' folder is named");
+    let files = std::fs::read_dir(Path::new(&lists).join("published")).unwrap();
     let mut flags = Vec::new();
     for file in files.map(|entry| entry.unwrap().path()) {
         if file.extension().unwrap() == "jsonl" {
@@ -67,6 +67,7 @@ fn bm25(tools: &BTreeMap<&str, Vec<String>>, query: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn search_finds_the_right_tool_more_often_than_bm25_in_a_fraction_of_the_bytes() {
     let office = Office::of(1, "");
     office.apply("open", &json!({}));

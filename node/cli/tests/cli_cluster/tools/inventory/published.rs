@@ -1,4 +1,5 @@
-//! Runs the tools of published MCP servers through a node's checks. See `published/README.md`.
+//! Runs the tools of published MCP servers through a node's checks.
+//! `node/authoring/tests/servers/README.md` describes the lists.
 
 use std::fs;
 use std::path::Path;
@@ -19,8 +20,8 @@ struct Published {
 }
 
 fn published() -> Vec<Published> {
-    let folder =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cli_cluster/tools/inventory/published");
+    let lists = std::env::var_os("TOLLBOOK_TOOL_LISTS").expect("the lists' folder is named");
+    let folder = Path::new(&lists).join("published");
     let mut all = Vec::new();
     for path in fs::read_dir(folder)
         .unwrap()
@@ -85,6 +86,7 @@ impl Published {
 
 /// Findings concern pairs of servers. The first two orders cover both orders of every pair.
 #[test]
+#[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn no_harmless_tool_is_quarantined_in_any_order_of_adding_the_servers() {
     let all = published();
     for (first, stride) in [(0, 1), (all.len() - 1, all.len() - 1), (3, 7), (20, 15)] {
@@ -98,6 +100,7 @@ fn no_harmless_tool_is_quarantined_in_any_order_of_adding_the_servers() {
 }
 
 #[test]
+#[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn schema_agrees_with_other_validators_on_the_arguments_of_published_tools() {
     let (mut stage, mut counts) = (stage(&json!({"schema": "match"})), [0, 0]);
     for server in published() {
@@ -117,6 +120,7 @@ fn schema_agrees_with_other_validators_on_the_arguments_of_published_tools() {
 }
 
 #[test]
+#[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn planted_tools_are_quarantined_among_the_published_ones() {
     let mut stage = stage(&json!({}));
     for server in published() {
