@@ -1,5 +1,5 @@
 """Real clients sign in through Chromium at npm's `oidc-provider`, and call: on three nodes behind a
-balancer with TLS. The administrator's commands come from sso.md, upstream-oauth.md and offboard.md
+balancer with TLS. The administrator's commands come from sso.md, upstream-oauth.md and grants.md
 in docs/how-to. Started by `run`."""
 
 import contextlib
@@ -247,8 +247,8 @@ def main() -> None:
     shell(example("upstream-oauth.md", "disconnect-oauth"))
     wait_for("company", "revoked")
     assert "Python SDK" in shell(example("sso.md", "sso list"))
-    shell(example("offboard.md", "user remove"))
-    shell(example("offboard.md", "user allow"))
+    shell(example("grants.md", "user remove"))
+    shell(example("grants.md", "user allow"))
     assert json.loads(shell("tollbook sso list --output json")) == []
     wait_for("company", "revoked\nrevoked")
     print("the commands of the SSO and upstream OAuth guides work")
