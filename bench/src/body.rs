@@ -4,7 +4,7 @@ use crate::policy::CALLED;
 
 /// The values of the arguments that the policy checks.
 #[derive(Clone, Copy, Debug)]
-pub struct Said {
+pub struct CheckedArguments {
     /// `args.url`
     pub url: &'static str,
     /// `args.method`
@@ -18,7 +18,7 @@ pub struct Said {
 }
 
 /// A call that the policy allows.
-pub const ALLOWED: Said = Said {
+pub const ALLOWED: CheckedArguments = CheckedArguments {
     url: "https://api.acme.com/v1/reports",
     method: "POST",
     body_bytes: 2048,
@@ -27,28 +27,28 @@ pub const ALLOWED: Said = Said {
 };
 
 /// Calls that each fail one condition.
-pub const DENIED: [Said; 6] = [
-    Said {
+pub const DENIED: [CheckedArguments; 6] = [
+    CheckedArguments {
         url: "https://evil.example/v1/reports",
         ..ALLOWED
     },
-    Said {
+    CheckedArguments {
         url: "https://api.acme.com/?to=pastebin.com",
         ..ALLOWED
     },
-    Said {
+    CheckedArguments {
         method: "DELETE",
         ..ALLOWED
     },
-    Said {
+    CheckedArguments {
         body_bytes: 1_048_577,
         ..ALLOWED
     },
-    Said {
+    CheckedArguments {
         class: "secret",
         ..ALLOWED
     },
-    Said {
+    CheckedArguments {
         region: "us",
         ..ALLOWED
     },
@@ -69,17 +69,17 @@ const NOTE: &str = r#"left at the \"Größe\" dock, signed for by the night shif
 
 /// A `tools/call` of exactly `bytes` bytes, at least [`BYTES_MIN`]. It has nested items with
 /// escapes and non-ASCII text, and a final string as padding.
-pub fn call(said: &Said, bytes: usize) -> Vec<u8> {
+pub fn call(said: &CheckedArguments, bytes: usize) -> Vec<u8> {
     with_notes(said, bytes, NOTE)
 }
 
 /// Like [`call`], but the items have almost no text, which more than doubles the token count.
-pub fn dense_call(said: &Said, bytes: usize) -> Vec<u8> {
+pub fn dense_call(said: &CheckedArguments, bytes: usize) -> Vec<u8> {
     with_notes(said, bytes, r#"a \"b\" ü\n"#)
 }
 
-fn with_notes(said: &Said, bytes: usize, note: &str) -> Vec<u8> {
-    let Said {
+fn with_notes(said: &CheckedArguments, bytes: usize, note: &str) -> Vec<u8> {
+    let CheckedArguments {
         url,
         method,
         body_bytes,

@@ -9,8 +9,8 @@ use std::hint::black_box;
 use std::process::ExitCode;
 
 use tollbook_bench::body::{ALLOWED, call};
-use tollbook_bench::ways::{Plain, Tollbook};
-use tollbook_bench::{Way, large, table};
+use tollbook_bench::contenders::{SerdeBaseline, Tollbook};
+use tollbook_bench::{Contender, large, table};
 
 /// The mode that the command line selects.
 enum Mode {
@@ -52,10 +52,10 @@ fn main() -> ExitCode {
         Some(Mode::Tables) => None,
         Some(Mode::Picture(file)) => Some(file),
     };
-    let (mut ours, plain) = (Tollbook::default(), Plain::default());
+    let (mut ours, plain) = (Tollbook::default(), SerdeBaseline::default());
     let mut ways = [
-        Way::new("tollbook", |body| ours.allows(body)),
-        Way::new("serde_json + regex", |body| plain.allows(body)),
+        Contender::new("tollbook", |body| ours.allows(body)),
+        Contender::new("serde_json + regex", |body| plain.allows(body)),
     ];
     let rows = table::print(&mut ways);
     println!();

@@ -15,13 +15,13 @@ const ROUND_NS: u64 = 20_000_000;
 pub type Decide<'w> = Box<dyn FnMut(&[u8]) -> bool + 'w>;
 
 /// An implementation of the decision to measure.
-pub struct Way<'w> {
+pub struct Contender<'w> {
     /// The name in tables.
     pub name: &'static str,
     pub allows: Decide<'w>,
 }
 
-impl<'w> Way<'w> {
+impl<'w> Contender<'w> {
     pub fn new(name: &'static str, allows: impl FnMut(&[u8]) -> bool + 'w) -> Self {
         Self {
             name,
@@ -30,7 +30,7 @@ impl<'w> Way<'w> {
     }
 }
 
-impl fmt::Debug for Way<'_> {
+impl fmt::Debug for Contender<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Way").field(&self.name).finish()
     }
@@ -84,7 +84,7 @@ pub fn interleaved(works: &mut [&mut dyn FnMut()]) -> Vec<u64> {
 }
 
 /// The CPU nanoseconds that each implementation takes for one decision on `body`.
-pub fn decisions(ways: &mut [Way<'_>], body: &[u8]) -> Vec<u64> {
+pub fn decisions(ways: &mut [Contender<'_>], body: &[u8]) -> Vec<u64> {
     let mut works: Vec<_> = ways
         .iter_mut()
         .map(|way| {

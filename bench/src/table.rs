@@ -1,14 +1,14 @@
 //! Formats the comparison as a table and as a chart.
 
-use crate::body::{ALLOWED, BYTES_MIN, DENIED, Said, call, dense_call};
+use crate::body::{ALLOWED, BYTES_MIN, CheckedArguments, DENIED, call, dense_call};
 use crate::chart::{Bar, LONG_LABELS, svg};
-use crate::measure::{ROUNDS, Way, decisions};
+use crate::measure::{Contender, ROUNDS, decisions};
 
 /// The sizes of the request bodies, in bytes.
 pub const SIZES: [usize; 3] = [BYTES_MIN, 4 << 10, 64 << 10];
 
 /// Builds a body of the given size.
-type Make = fn(&Said, usize) -> Vec<u8>;
+type Make = fn(&CheckedArguments, usize) -> Vec<u8>;
 
 /// The request bodies to measure: label, builder and size.
 const BODIES: [(&str, Make, usize); 4] = {
@@ -32,7 +32,7 @@ pub struct Row {
 
 /// Checks that all implementations agree, then measures them and prints the table. Ratios are
 /// relative to the first implementation.
-pub fn print(ways: &mut [Way<'_>]) -> Vec<Row> {
+pub fn print(ways: &mut [Contender<'_>]) -> Vec<Row> {
     agree(ways);
     println!(
         "one decision from the raw body on: thread CPU time, median of {ROUNDS} interleaved rounds"
@@ -63,7 +63,7 @@ pub fn print(ways: &mut [Way<'_>]) -> Vec<Row> {
 }
 
 /// Asserts that every implementation makes the expected decision on every call.
-fn agree(ways: &mut [Way<'_>]) {
+fn agree(ways: &mut [Contender<'_>]) {
     for way in ways {
         let name = way.name;
         for (body, make, bytes) in BODIES {
@@ -84,7 +84,7 @@ pub fn ratio(many: u64, one: u64) -> String {
 }
 
 /// Charts the time per byte, so that small and large calls share one scale.
-pub fn picture(ways: &[Way<'_>], rows: &[Row]) -> String {
+pub fn picture(ways: &[Contender<'_>], rows: &[Row]) -> String {
     let bars = rows.iter().flat_map(|row| {
         ways.iter()
             .zip(&row.ns)

@@ -20,12 +20,12 @@ pub(crate) struct Target {
     pub(crate) address: String,
     request: Vec<u8>,
     /// Set if the gateway's audit log will be compared with the responses that clients received.
-    pub(crate) answers: Option<Arc<Answers>>,
+    pub(crate) answers: Option<Arc<ResponseCounts>>,
 }
 
 /// The number of calls that a gateway has allowed and denied.
 #[derive(Debug, Default)]
-pub(crate) struct Answers {
+pub(crate) struct ResponseCounts {
     pub(crate) allowed: AtomicU64,
     pub(crate) denied: AtomicU64,
 }
@@ -112,14 +112,14 @@ pub(crate) fn request(
 
 /// The results of one measurement.
 #[derive(Debug)]
-pub(crate) struct Figures {
+pub(crate) struct LoadStats {
     pub(crate) calls: u64,
     pub(crate) errors: u64,
     elapsed: Duration,
     latency: Histogram<u64>,
 }
 
-impl Figures {
+impl LoadStats {
     fn none() -> Self {
         Self {
             calls: 0,
@@ -165,9 +165,9 @@ impl Figures {
     clippy::disallowed_methods,
     reason = "a load generator reads the clock"
 )]
-pub(crate) fn closed_loop(targets: &[Target], connections: usize, time: Duration) -> Figures {
+pub(crate) fn closed_loop(targets: &[Target], connections: usize, time: Duration) -> LoadStats {
     let begin = std::time::Instant::now();
-    let total = Mutex::new(Figures::none());
+    let total = Mutex::new(LoadStats::none());
     std::thread::scope(|scope| {
         if let Some(denied) = targets.first().and_then(Target::denied) {
             scope.spawn(move || {
@@ -183,7 +183,7 @@ pub(crate) fn closed_loop(targets: &[Target], connections: usize, time: Duration
         for target in targets.iter().cycle().take(connections) {
             let total = &total;
             scope.spawn(move || {
-                let (mut own, mut line) = (Figures::none(), None);
+                let (mut own, mut line) = (LoadStats::none(), None);
                 while begin.elapsed() < time {
                     let started = std::time::Instant::now();
                     let result = one_call(&mut line, target);
@@ -246,13 +246,13 @@ pub(crate) fn paced(
     target: &Target,
     (connections, every): (usize, Duration),
     time: Duration,
-) -> Figures {
+) -> LoadStats {
     let begin = std::time::Instant::now();
-    let (next, total) = (AtomicU32::new(0), Mutex::new(Figures::none()));
+    let (next, total) = (AtomicU32::new(0), Mutex::new(LoadStats::none()));
     std::thread::scope(|scope| {
         for _ in 0..connections {
             scope.spawn(|| {
-                let (mut own, mut line) = (Figures::none(), None);
+                let (mut own, mut line) = (LoadStats::none(), None);
                 loop {
                     let due = every * next.fetch_add(1, Ordering::Relaxed);
                     if due >= time {

@@ -9,13 +9,13 @@ use uuid::Uuid;
 use tollbook_control::dir::Dir;
 use tollbook_raft::{Cluster, ClusterOptions};
 use tollbook_state::command::{
-    CallId, Cause, Command, Decision, Element, Intent, Micros, Outcome, SPEAKS, Status,
+    CallId, Cause, Command, Decision, Element, Intent, MAX_CLUSTER_VERSION, Micros, Outcome, Status,
 };
 use tollbook_state::{CommandResult, Grant, State};
 use tollbook_storage::{Paths, Rocks};
 
 use crate::cluster::now_us;
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// Calls that are proposed together. The first of them is denied.
 const TURN: usize = 200;
@@ -34,28 +34,28 @@ pub(crate) struct Fill {
     records: u64,
 }
 
-pub(crate) fn run(asked: &Fill) -> Result<(), PeerError> {
-    let dir = Dir::open(&asked.dir).map_err(PeerError::of)?;
-    let config = dir.config().map_err(PeerError::of)?;
+pub(crate) fn run(asked: &Fill) -> Result<(), HarnessError> {
+    let dir = Dir::open(&asked.dir).map_err(HarnessError::of)?;
+    let config = dir.config().map_err(HarnessError::of)?;
     let mut options = ClusterOptions::new(config.node.id, now_us(), Arc::new(|| Micros(now_us())));
     (options.cluster, options.start) = (
         config.cluster.origin,
-        dir.next_start().map_err(PeerError::of)?,
+        dir.next_start().map_err(HarnessError::of)?,
     );
     let start = Command::NodeStart {
         software: "loadtest fill".into(),
         start: options.start,
-        speaks: SPEAKS,
+        speaks: MAX_CLUSTER_VERSION,
     };
     let engine = Rocks::open(&Paths {
         database: dir.db(),
         segments: dir.log().join("seg"),
     })
-    .map_err(PeerError::of)?;
+    .map_err(HarnessError::of)?;
     tokio::runtime::Runtime::new()?.block_on(async {
         let cluster = Cluster::start(options, engine)
             .await
-            .map_err(PeerError::of)?;
+            .map_err(HarnessError::of)?;
         let mut commands = vec![start];
         while !commands.is_empty() {
             let commits: Vec<_> = commands
@@ -65,16 +65,16 @@ pub(crate) fn run(asked: &Fill) -> Result<(), PeerError> {
             for commit in commits {
                 if let result @ (CommandResult::Stale
                 | CommandResult::Rejected(_)
-                | CommandResult::Unauthorised(_)) = commit.await.map_err(PeerError::of)?
+                | CommandResult::Unauthorised(_)) = commit.await.map_err(HarnessError::of)?
                 {
-                    return Err(PeerError::new(format!(
+                    return Err(HarnessError::new(format!(
                         "a call was not recorded: {result:?}"
                     )));
                 }
             }
-            commands = cluster
-                .read(|state| turn(state, asked))
-                .ok_or_else(|| PeerError::of("the grant is unknown, or its server has no tools"))?;
+            commands = cluster.read(|state| turn(state, asked)).ok_or_else(|| {
+                HarnessError::of("the grant is unknown, or its server has no tools")
+            })?;
         }
         cluster.shutdown().await;
         Ok(())

@@ -6,12 +6,12 @@
 
 #![expect(clippy::print_stdout, reason = "the table is this program's product")]
 
-mod accounts;
 mod chaos;
 mod cluster;
 mod drive;
 mod fill;
-mod peers;
+mod processes;
+mod reconcile;
 mod speed;
 mod year;
 
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
         Command::Fill(asked) => fill::run(&asked).map(|()| ExitCode::SUCCESS),
         Command::Year(year) => year::run(&year).map(|()| ExitCode::SUCCESS),
         Command::Member { dir } => speed::serve_member(&dir).map(|()| ExitCode::SUCCESS),
-        Command::Upstream => peers::serve_upstream().map(|()| ExitCode::SUCCESS),
+        Command::Upstream => processes::serve_upstream().map(|()| ExitCode::SUCCESS),
     };
     match done {
         Ok(code) => code,

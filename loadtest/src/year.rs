@@ -26,10 +26,10 @@ use tollbook_control::config::Config;
 use tollbook_control::dir::Dir;
 use tollbook_raft::{Cluster, ClusterOptions, Peer};
 use tollbook_state::CommandResult;
-use tollbook_state::command::{Command, Genesis, Micros, SPEAKS};
+use tollbook_state::command::{Command, Genesis, MAX_CLUSTER_VERSION, Micros};
 use tollbook_storage::{Paths, Rocks};
 
-use crate::peers::{PeerError, program, tollbook};
+use crate::processes::{HarnessError, executable, tollbook};
 
 const HOUR_US: u64 = 3_600_000_000;
 const SOFTWARE: &str = "loadtest year";
@@ -56,7 +56,7 @@ pub(crate) struct Year {
     dir: Option<PathBuf>,
 }
 
-pub(crate) fn run(year: &Year) -> Result<(), PeerError> {
+pub(crate) fn run(year: &Year) -> Result<(), HarnessError> {
     let space = TempDir::new()?;
     let root = year
         .dir
@@ -89,10 +89,10 @@ pub(crate) fn run(year: &Year) -> Result<(), PeerError> {
     println!("signed what came next after {:.1?}", begin.elapsed());
     let log = root.join("log");
     let begin = Instant::now();
-    dir::prove(&log, &dir::RecordToProve::Index(before / 3)).map_err(PeerError::of)?;
+    dir::prove(&log, &dir::RecordToProve::Index(before / 3)).map_err(HarnessError::of)?;
     println!("proved an old record in {:.1?}", begin.elapsed());
     // The midpoint of the log's time span.
-    let middle = ago(year.segments / 2).map_err(PeerError::of)?;
+    let middle = ago(year.segments / 2).map_err(HarnessError::of)?;
     tollbook(&["audit", "prune", "--before", &middle, "--yes", "--dir", &at])?;
     let begin = Instant::now();
     wait(|| {
@@ -117,20 +117,22 @@ pub(crate) fn run(year: &Year) -> Result<(), PeerError> {
     within("stopped again", serving.stop()?, STOPS_WITHIN)
 }
 
-fn within(what: &str, took: Duration, most: Duration) -> Result<(), PeerError> {
+fn within(what: &str, took: Duration, most: Duration) -> Result<(), HarnessError> {
     println!("{what} in {took:.1?}, of {most:.0?}");
     if took <= most {
         Ok(())
     } else {
-        Err(PeerError::new(format!("the node has not {what} in time")))
+        Err(HarnessError::new(format!(
+            "the node has not {what} in time"
+        )))
     }
 }
 
-fn wait(mut holds: impl FnMut() -> Result<bool, PeerError>) -> Result<(), PeerError> {
+fn wait(mut holds: impl FnMut() -> Result<bool, HarnessError>) -> Result<(), HarnessError> {
     let begin = Instant::now();
     while !holds()? {
         if begin.elapsed() > SIGNS_AND_PRUNES_WITHIN {
-            return Err(PeerError::new("the node does not do it in time".into()));
+            return Err(HarnessError::new("the node does not do it in time".into()));
         }
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -138,15 +140,15 @@ fn wait(mut holds: impl FnMut() -> Result<bool, PeerError>) -> Result<(), PeerEr
 }
 
 /// Size of the newest checkpoint.
-fn newest(root: &Path) -> Result<u64, PeerError> {
+fn newest(root: &Path) -> Result<u64, HarnessError> {
     let bytes = fs::read(root.join("log").join(layout::CHECKPOINT))?;
-    let note = Note::parse(&bytes).map_err(PeerError::of)?;
-    let checkpoint = Checkpoint::parse(note.unverified_text()).map_err(PeerError::of)?;
+    let note = Note::parse(&bytes).map_err(HarnessError::of)?;
+    let checkpoint = Checkpoint::parse(note.unverified_text()).map_err(HarnessError::of)?;
     Ok(checkpoint.size)
 }
 
 /// The date `hours` hours ago, in the format that the commands accept.
-fn ago(hours: u64) -> Result<String, PeerError> {
+fn ago(hours: u64) -> Result<String, HarnessError> {
     let day = format!("{hours} hours ago");
     let date = Process::new("date")
         .args(["-u", "-d", &day, "+%Y-%m-%d"])
@@ -161,9 +163,9 @@ struct Serving {
 }
 
 impl Serving {
-    fn start(root: &Path) -> Result<Self, PeerError> {
+    fn start(root: &Path) -> Result<Self, HarnessError> {
         let begin = Instant::now();
-        let mut child = Process::new(program()?)
+        let mut child = Process::new(executable()?)
             .args(["serve", "--dir"])
             .arg(root)
             .stderr(Stdio::piped())
@@ -171,12 +173,12 @@ impl Serving {
         let stderr = child
             .stderr
             .take()
-            .ok_or_else(|| PeerError::new("no stderr".into()))?;
+            .ok_or_else(|| HarnessError::new("no stderr".into()))?;
         let (mut stderr, mut line) = (BufReader::new(stderr), String::new());
         while !line.starts_with("ready ") {
             line.clear();
             if stderr.read_line(&mut line)? == 0 {
-                return Err(PeerError::new(
+                return Err(HarnessError::new(
                     "tollbook serve ended before it was ready".into(),
                 ));
             }
@@ -187,7 +189,7 @@ impl Serving {
         Ok(Self { child, started })
     }
 
-    fn stop(&mut self) -> Result<Duration, PeerError> {
+    fn stop(&mut self) -> Result<Duration, HarnessError> {
         let begin = Instant::now();
         let pid = self.child.id().to_string();
         Process::new("kill").args(["-TERM", &pid]).status()?;
@@ -195,7 +197,9 @@ impl Serving {
         if ended.success() {
             Ok(begin.elapsed())
         } else {
-            Err(PeerError::new(format!("tollbook serve ended with {ended}")))
+            Err(HarnessError::new(format!(
+                "tollbook serve ended with {ended}"
+            )))
         }
     }
 }
@@ -208,14 +212,14 @@ impl Drop for Serving {
     }
 }
 
-fn make(year: &Year, root: &Path) -> Result<(), PeerError> {
+fn make(year: &Year, root: &Path) -> Result<(), HarnessError> {
     let at = root.to_string_lossy().into_owned();
     let any = "127.0.0.1:0";
     tollbook(&[
         "init", "--dir", &at, "--listen", any, "--admin", any, "--peer", any,
     ])?;
-    let dir = Dir::open(root).map_err(PeerError::of)?;
-    let config = dir.config().map_err(PeerError::of)?;
+    let dir = Dir::open(root).map_err(HarnessError::of)?;
+    let config = dir.config().map_err(HarnessError::of)?;
     // Each segment is synced, which is free on a tmpfs.
     let memory = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new_in(root))?;
     let paths = Paths {
@@ -250,23 +254,24 @@ async fn fill(
     dir: &Dir,
     config: &Config,
     paths: &Paths,
-) -> Result<Vec<Checkpoint>, PeerError> {
+) -> Result<Vec<Checkpoint>, HarnessError> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let now = u64::try_from(now.map_err(PeerError::of)?.as_micros()).map_err(PeerError::of)?;
+    let now =
+        u64::try_from(now.map_err(HarnessError::of)?.as_micros()).map_err(HarnessError::of)?;
     let clock = Arc::new(AtomicU64::new(now - (year.segments + 1) * HOUR_US));
     let stamps = Arc::clone(&clock);
     let stamp = Arc::new(move || Micros(stamps.load(Ordering::Relaxed)));
     let mut options = ClusterOptions::new(config.node.id, 1, stamp);
     options.cluster.clone_from(&config.cluster.origin);
-    options.start = dir.next_start().map_err(PeerError::of)?;
-    let key = dir.node_key().map_err(PeerError::of)?;
+    options.start = dir.next_start().map_err(HarnessError::of)?;
+    let key = dir.node_key().map_err(HarnessError::of)?;
     let key = key.verifier().to_string();
     options.peer = Peer {
         name: config.node.name.clone(),
         verifier_key: key.clone(),
         ..Peer::default()
     };
-    let log_key = dir.log_key().map_err(PeerError::of)?;
+    let log_key = dir.log_key().map_err(HarnessError::of)?;
     let begin = [
         Command::Genesis(Genesis {
             origin: config.cluster.origin.clone(),
@@ -278,16 +283,18 @@ async fn fill(
         Command::NodeStart {
             software: SOFTWARE.into(),
             start: options.start,
-            speaks: SPEAKS,
+            speaks: MAX_CLUSTER_VERSION,
         },
-        Command::Version { version: SPEAKS },
+        Command::Version {
+            version: MAX_CLUSTER_VERSION,
+        },
     ];
-    let engine = Rocks::open(paths).map_err(PeerError::of)?;
+    let engine = Rocks::open(paths).map_err(HarnessError::of)?;
     let cluster = Cluster::start(options, engine)
         .await
-        .map_err(PeerError::of)?;
+        .map_err(HarnessError::of)?;
     for command in &begin {
-        cluster.commit(command).await.map_err(PeerError::of)?;
+        cluster.commit(command).await.map_err(HarnessError::of)?;
     }
     let access = Command::Access {
         actor: SOFTWARE.into(),
@@ -298,8 +305,8 @@ async fn fill(
     for _ in 1..year.segments {
         clock.fetch_add(HOUR_US, Ordering::Relaxed);
         let (read, sealed) = (cluster.commit(&access), cluster.commit(&Command::Seal));
-        read.await.map_err(PeerError::of)?;
-        if let CommandResult::Sealed(sealed) = sealed.await.map_err(PeerError::of)? {
+        read.await.map_err(HarnessError::of)?;
+        if let CommandResult::Sealed(sealed) = sealed.await.map_err(HarnessError::of)? {
             checkpoints.push(Checkpoint {
                 origin: config.cluster.origin.clone(),
                 size: sealed.size,
@@ -313,9 +320,9 @@ async fn fill(
 
 /// Writes the newest checkpoints, dated one per second for the last two days and one per hour
 /// before that.
-fn put_notes(year: &Year, dir: &Dir, checkpoints: &[Checkpoint]) -> Result<(), PeerError> {
+fn put_notes(year: &Year, dir: &Dir, checkpoints: &[Checkpoint]) -> Result<(), HarnessError> {
     const SECONDS: u64 = 48 * 3600 - 60;
-    let key = dir.log_key().map_err(PeerError::of)?;
+    let key = dir.log_key().map_err(HarnessError::of)?;
     let folder = dir.log().join(layout::CHECKPOINTS);
     fs::create_dir_all(&folder)?;
     let now = SystemTime::now();
@@ -330,7 +337,7 @@ fn put_notes(year: &Year, dir: &Dir, checkpoints: &[Checkpoint]) -> Result<(), P
             .set_modified(now - Duration::from_secs(age))?;
         if checkpoint.size == checkpoints.last().map_or(0, |newest| newest.size) {
             dir.keep_note(checkpoint.size, &note)
-                .map_err(PeerError::of)?;
+                .map_err(HarnessError::of)?;
         }
     }
     Ok(())

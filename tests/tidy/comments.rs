@@ -55,7 +55,7 @@ fn pages(comment: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn comments_name_pages_that_are_there() {
+fn pages_named_in_comments_exist() {
     let sources = tree::texts(|path| mark_of(path).is_some());
     tree::none(&missing(&sources, &tree::files()));
 }

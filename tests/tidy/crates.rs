@@ -196,7 +196,7 @@ fn dependencies(manifest: &str) -> Vec<(usize, &str)> {
 }
 
 #[test]
-fn our_crates_and_heavy_libraries_are_used_where_they_may_be() {
+fn crates_only_have_allowed_dependencies() {
     tree::none(&forbidden(&tree::texts(|path| {
         path.ends_with("Cargo.toml")
     })));
@@ -238,7 +238,7 @@ fn a_second_user_of_a_heavy_library_is_found() {
 }
 
 #[test]
-fn a_crate_that_no_table_has_is_found() {
+fn an_unlisted_crate_is_found() {
     let found = forbidden(&planted("tollbook-common", "bytes", "bytes"));
     assert_eq!(found.len(), 1, "{found:?}");
 }

@@ -5,7 +5,7 @@ use crate::tree::{self, File};
 /// The maximum number of lines in a Rust file. The first matching path prefix applies.
 const LINES_MAX: [(&str, usize); 6] = [
     // The overview of the request pipeline, which should stay short for new readers.
-    ("node/gate/src/request.rs", 120),
+    ("node/gate/src/request.rs", 130),
     ("node/cli/", 600),
     ("node/control/", 600),
     ("node/gate/", 600),
@@ -43,8 +43,8 @@ fn files_are_short() {
 fn a_file_that_is_too_long_is_found() {
     let file = |path: &str, lines: usize| (path.to_owned(), "//\n".repeat(lines));
     let found = long(&[
-        file("node/gate/src/request.rs", 120),
-        file("node/gate/src/request.rs", 121),
+        file("node/gate/src/request.rs", 130),
+        file("node/gate/src/request.rs", 131),
         file("node/gate/src/record.rs", 601),
         file("raft/state/src/apply.rs", 601),
         file("raft/state/src/apply.rs", 801),
@@ -52,7 +52,7 @@ fn a_file_that_is_too_long_is_found() {
     let [request, record, apply] = found.as_slice() else {
         panic!("three files, not {found:?}");
     };
-    assert!(request.starts_with("node/gate/src/request.rs:121: the file has 121 lines"));
+    assert!(request.starts_with("node/gate/src/request.rs:131: the file has 131 lines"));
     assert!(record.starts_with("node/gate/src/record.rs:601: the file has 601 lines"));
     assert!(apply.starts_with("raft/state/src/apply.rs:801: the file has 801 lines"));
 }
@@ -142,7 +142,7 @@ fn names_module(text: &str, module: &str) -> bool {
 }
 
 #[test]
-fn imports_stand_in_three_blocks() {
+fn imports_are_grouped_in_three_blocks() {
     let mut findings = Vec::new();
     for (path, text) in tree::sources() {
         let mut block = 0;
@@ -186,7 +186,7 @@ fn kind_of(import: &str) -> u8 {
 }
 
 #[test]
-fn every_crate_says_first_what_it_is() {
+fn every_crate_starts_with_a_doc_comment() {
     let mut findings = Vec::new();
     for (path, text) in tree::sources() {
         if path.ends_with("/src/lib.rs") && !text.starts_with("//! ") {

@@ -320,7 +320,7 @@ fn a_cycle_is_found_and_each_of_its_imports_named() {
 }
 
 #[test]
-fn what_only_tests_import_makes_no_cycle() {
+fn imports_of_tests_do_not_count_as_cycles() {
     let files = [
         ("a/src/lib.rs", "mod one;\nmod two;\n"),
         (

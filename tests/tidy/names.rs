@@ -12,7 +12,7 @@ const SHIPPED: [&str; 4] = ["node/", "raft/consensus/", "raft/state/", "storage/
 
 /// Concepts that have a type in several crates, such as the policy's, the state's and the admin
 /// API's form. Each crate has at most one type with each name.
-const SAME_THING: [&str; 18] = [
+const SAME_THING: [&str; 17] = [
     "Cause",
     "Charge",
     "Credential",
@@ -22,7 +22,6 @@ const SAME_THING: [&str; 18] = [
     "MaxSigned",
     "Member",
     "Policy",
-    "Program",
     "RuleRow",
     "Scope",
     "Server",
@@ -80,7 +79,7 @@ fn no_two_types_have_one_name() {
 }
 
 #[test]
-fn a_name_that_is_taken_is_found() {
+fn a_duplicate_type_name_is_found() {
     let file = |path: &str, text: &str| (path.to_owned(), text.to_owned());
     let found = repeated(&[
         file("node/gate/src/a.rs", "struct Answer;\nstruct Grant;"),

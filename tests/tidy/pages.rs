@@ -87,7 +87,7 @@ fn lost_paths((page, text): &File, files: &[String]) -> Vec<String> {
 }
 
 #[test]
-fn the_page_for_contributors_names_paths_that_are_there() {
+fn paths_in_the_contributing_guide_exist() {
     let page = (WHERE_TO_CHANGE.to_owned(), tree::read(WHERE_TO_CHANGE));
     tree::none(&lost_paths(&page, &tree::files()));
 }
@@ -183,7 +183,7 @@ fn every_limit_is_in_the_page_of_settings() {
 
 /// Every variant of `Refusal` has a row in its table and a case in the end-to-end tests.
 #[test]
-fn every_refusal_is_shown_and_tried() {
+fn every_rejection_has_a_table_row_and_a_test() {
     let source = tree::read("node/gate/src/answer/refusal.rs");
     let begin = source.find("enum Refusal {").expect("the enum is there");
     let rest = source.get(begin..).unwrap_or_default();

@@ -129,7 +129,7 @@ fn has(text: &str, name: &str) -> bool {
 }
 
 #[test]
-fn structs_that_work_have_few_fields() {
+fn structs_with_behaviour_have_few_fields() {
     tree::none(&large(&tree::sources()));
 }
 

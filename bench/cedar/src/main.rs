@@ -16,8 +16,8 @@ use cedar_policy::{
 };
 
 use tollbook_bench::policy::{BODY_BYTES_MAX, CALLED, OTHERS};
-use tollbook_bench::ways::{Plain, Tollbook};
-use tollbook_bench::{Way, large, table};
+use tollbook_bench::contenders::{SerdeBaseline, Tollbook};
+use tollbook_bench::{Contender, large, table};
 use tollbook_mcp::{MessageLimits, Reader};
 use tollbook_policy::json::Value;
 
@@ -166,15 +166,15 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let (mut ours, plain) = (Tollbook::default(), Plain::default());
+    let (mut ours, plain) = (Tollbook::default(), SerdeBaseline::default());
     let all = Cedar::new(&all_policies(), 24);
     let called = Cedar::new(&called_policies(), 3);
     let (mut reader, mut memory) = (Reader::new(MessageLimits::DEFAULT), Vec::new());
     let mut ways = [
-        Way::new("tollbook", |body| ours.allows(body)),
-        Way::new("serde_json + regex", |body| plain.allows(body)),
-        Way::new("cedar", |body| straightforward(&all, body)),
-        Way::new("cedar at its best", |body| {
+        Contender::new("tollbook", |body| ours.allows(body)),
+        Contender::new("serde_json + regex", |body| plain.allows(body)),
+        Contender::new("cedar", |body| straightforward(&all, body)),
+        Contender::new("cedar at its best", |body| {
             best(&called, &mut reader, &mut memory, body)
         }),
     ];

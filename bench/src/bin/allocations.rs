@@ -9,8 +9,8 @@ use std::process::ExitCode;
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
 use tollbook_bench::body::{ALLOWED, BYTES_MIN, SCHEMA, call};
+use tollbook_bench::contenders::{SerdeBaseline, Tollbook};
 use tollbook_bench::table::SIZES;
-use tollbook_bench::ways::{Plain, Tollbook};
 use tollbook_mcp::{MessageLimits, Reader};
 use tollbook_policy::Schema;
 
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
     let mut none = true;
     for bytes in SIZES {
         let body = call(&ALLOWED, bytes);
-        let (mut ours, plain) = (Tollbook::default(), Plain::default());
+        let (mut ours, plain) = (Tollbook::default(), SerdeBaseline::default());
         let own = count(|| ours.allows(&body));
         let others = count(|| plain.allows(&body));
         println!("{bytes:>7}  {own:>8}  {others:>18}");

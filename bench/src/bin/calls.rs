@@ -73,12 +73,12 @@ fn measure(home: &Path, shape: Shape) -> Result<(), Box<dyn Error>> {
         ..CallFilter::default()
     };
     let spread = |round: u64| round * (shape.calls - 1) / (ROUNDS - 1);
-    let nobody = CallFilter {
+    let unknown = CallFilter {
         outcome: Some("open".to_owned()),
         ..CallFilter::default()
     };
     row("first search for an ID", &[timed(home, by_id(spread(4)))?]);
-    row("building all summaries", &[timed(home, nobody)?]);
+    row("building all summaries", &[timed(home, unknown)?]);
     let rounds = |filter: &dyn Fn(u64) -> CallFilter| {
         let all = (0..ROUNDS).map(|round| timed(home, filter(round)));
         all.collect::<Result<Vec<_>, _>>()

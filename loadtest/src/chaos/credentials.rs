@@ -10,16 +10,16 @@ use clap::Args;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::book::{self, Book, Pages};
-use super::client::{CallAnswer, Calls, Holder};
+use super::audit_log::{self, AuditRecords, RawRecords};
+use super::client::{CallAnswer, Calls, GrantAccess};
 use super::nodes::{self, Node, Ports};
 use super::witness::{Keys, Witness};
 use super::{FREE, conclude, invariants, now_us, stop};
-use crate::peers::{PeerError, program};
+use crate::processes::{HarnessError, executable};
 
 mod keys;
 
-const PEOPLE: usize = 30;
+const USERS: usize = 30;
 /// The user who is removed.
 const LEAVES: &str = "person-0";
 /// How long the old value may still be sent after `credential set` returns.
@@ -40,7 +40,7 @@ pub(crate) struct Credentials {
 }
 
 /// Runs the scenario. Fails if a credential had a wrong value or a call had a wrong result.
-pub(crate) fn credentials(asked: &Credentials) -> Result<ExitCode, PeerError> {
+pub(crate) fn credentials(asked: &Credentials) -> Result<ExitCode, HarnessError> {
     let home = TempDir::with_prefix("tollbook-credentials-")?;
     let outcome = play(asked, home.path());
     let Credentials {
@@ -52,14 +52,14 @@ pub(crate) fn credentials(asked: &Credentials) -> Result<ExitCode, PeerError> {
     Ok(conclude(home, outcome, &again))
 }
 
-fn play(asked: &Credentials, home: &Path) -> Result<Vec<String>, PeerError> {
+fn play(asked: &Credentials, home: &Path) -> Result<Vec<String>, HarnessError> {
     let witness = Witness::start()?;
     let ports = Ports::free()?;
     let peers = ports.each_ref().map(|ports| ports.peer);
     let own = |place: usize| Ok(format!("127.0.0.1:{}", peers.get(place).unwrap_or(&0)));
-    let nodes = nodes::start(home, &ports, &program()?, own)?;
+    let nodes = nodes::start(home, &ports, &executable()?, own)?;
     let [first, second, third] = nodes.as_slice() else {
-        return Err(PeerError::new("there are not three nodes".into()));
+        return Err(HarnessError::new("there are not three nodes".into()));
     };
     let free = home.join("free.json");
     nodes::scratch(&free, FREE)?;
@@ -74,12 +74,12 @@ fn play(asked: &Credentials, home: &Path) -> Result<Vec<String>, PeerError> {
         "--header",
     ];
     first.command(&[&add[..], &["X-Key: {stored:key}"]].concat())?;
-    let people = (0..PEOPLE).map(|number| person(first, &format!("person-{number}")));
-    let people: Vec<Holder> = people.collect::<Result<_, _>>()?;
+    let users = (0..USERS).map(|number| user(first, &format!("person-{number}")));
+    let users: Vec<GrantAccess> = users.collect::<Result<_, _>>()?;
 
-    println!("{PEOPLE} people call for {} s", asked.seconds);
+    println!("{USERS} people call for {} s", asked.seconds);
     let calls = Calls::default();
-    let answered_us = under_load(&nodes, &people, &calls, asked.seconds, || {
+    let answered_us = under_load(&nodes, &users, &calls, asked.seconds, || {
         set(second, home, "key", "next")?;
         let answered_us = now_us();
         std::thread::sleep(Duration::from_secs(asked.seconds / 4));
@@ -89,20 +89,20 @@ fn play(asked: &Credentials, home: &Path) -> Result<Vec<String>, PeerError> {
     let sent = witness.take_keys();
     let mut broken = keys::change(asked, &nodes, home, &witness)?;
     broken.extend(stop(&nodes)?);
-    let pages = book::read(&first.dir)?;
+    let pages = audit_log::read(&first.dir)?;
     let changed = Changed {
-        book: Book::of(&pages),
+        audit_log: AuditRecords::of(&pages),
         set: last(&pages, "credential_set", "key")?,
         removed: last(&pages, "owner_remove", LEAVES)?,
         answered_us,
     };
-    broken.extend(changed.judge(&calls, &sent));
+    broken.extend(changed.check(&calls, &sent));
     Ok(broken)
 }
 
 /// The audit log, and where the two changes are in it.
 struct Changed {
-    book: Book,
+    audit_log: AuditRecords,
     /// The index of the record that set the new value.
     set: u64,
     /// The index of the record that removed the user.
@@ -112,7 +112,7 @@ struct Changed {
 }
 
 impl Changed {
-    fn judge(&self, calls: &Calls, sent: &[Keys]) -> Vec<String> {
+    fn check(&self, calls: &Calls, sent: &[Keys]) -> Vec<String> {
         let made = calls.made();
         let failed = made.iter().filter(|call| {
             let is_cut_off =
@@ -126,7 +126,7 @@ impl Changed {
         let mut broken = invariants::shortened(failed.collect());
         let former = sent.iter().filter(|sent| sent.keys != ["next"]);
         let late = former.clone().filter(|sent| {
-            let intent = self.book.intents.get(&sent.call.number);
+            let intent = self.audit_log.intents.get(&sent.call.number);
             intent.is_none_or(|intent| intent.index > self.set)
         });
         let late = late.map(|sent| {
@@ -144,7 +144,7 @@ impl Changed {
                 after / 1000
             ));
         }
-        let admitted = self.book.intents.iter().filter(|(_, intent)| {
+        let admitted = self.audit_log.intents.iter().filter(|(_, intent)| {
             intent.label == LEAVES && intent.allowed && intent.index > self.removed
         });
         let admitted = admitted
@@ -161,24 +161,24 @@ impl Changed {
 }
 
 /// Index of the newest record of this action on this name.
-fn last(pages: &Pages, action: &str, name: &str) -> Result<u64, PeerError> {
+fn last(pages: &RawRecords, action: &str, name: &str) -> Result<u64, HarnessError> {
     let found = pages.iter().rev().find(|(_, bytes)| {
         let record: Value = serde_json::from_slice(bytes).unwrap_or_default();
         let is = |key: &str, value: &str| record.get(key).and_then(Value::as_str) == Some(value);
         is("action", action) && is("name", name)
     });
-    let missing = || PeerError::new(format!("no record says `{action}` of `{name}`"));
+    let missing = || HarnessError::new(format!("no record says `{action}` of `{name}`"));
     found.map(|(index, _)| *index).ok_or_else(missing)
 }
 
-fn person(node: &Node, name: &str) -> Result<Holder, PeerError> {
+fn user(node: &Node, name: &str) -> Result<GrantAccess, HarnessError> {
     let create = [
         "grant", "create", name, "--server", "witness", "--policy", "free",
     ];
     let made = node.command(&[&create[..], &["--owner", name, "--output", "json"]].concat())?;
     let made: Value = serde_json::from_str(&made).unwrap_or_default();
     let text = |key: &str| made.get(key).and_then(Value::as_str).unwrap_or_default();
-    Ok(Holder::new(
+    Ok(GrantAccess::new(
         name.to_owned(),
         text("endpoint"),
         text("token").to_owned(),
@@ -186,7 +186,7 @@ fn person(node: &Node, name: &str) -> Result<Holder, PeerError> {
 }
 
 /// Stores a credential, passing its value through a scratch file.
-fn set(node: &Node, home: &Path, name: &str, value: &str) -> Result<(), PeerError> {
+fn set(node: &Node, home: &Path, name: &str, value: &str) -> Result<(), HarnessError> {
     let file = home.join("value");
     nodes::scratch(&file, value)?;
     let from = format!("file:{}", file.display());
@@ -197,14 +197,14 @@ fn set(node: &Node, home: &Path, name: &str, value: &str) -> Result<(), PeerErro
 /// Makes calls for every user, each at one node, and runs `change` halfway through.
 fn under_load<T>(
     nodes: &[Node],
-    people: &[Holder],
+    users: &[GrantAccess],
     calls: &Calls,
     seconds: u64,
-    change: impl FnOnce() -> Result<T, PeerError>,
-) -> Result<T, PeerError> {
+    change: impl FnOnce() -> Result<T, HarnessError>,
+) -> Result<T, HarnessError> {
     let over = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        for (holder, node) in people.iter().zip(nodes.iter().cycle()) {
+        for (holder, node) in users.iter().zip(nodes.iter().cycle()) {
             let over = &over;
             scope.spawn(move || {
                 let mut caller = calls.at(&node.data);

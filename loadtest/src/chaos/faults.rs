@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use super::disk::Disk;
 use super::nodes::{self, Node};
 use super::proxy::{Link, Proxy};
-use super::seed::Seed;
+use super::seed::RandomStream;
 use super::{CHECK_EVERY, NODES, clock};
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// How often each fault was injected.
 pub(super) type Tally = BTreeMap<String, u64>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum What {
+enum ChaosFault {
     /// The clock jumps and is then restored.
     Clock,
     /// The node restarts with a wrong clock, then again with the right one.
@@ -29,34 +29,34 @@ enum What {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Whom {
+enum FaultTarget {
     All,
     Any,
     Leader,
 }
 
 /// The faults to draw from. Each entry is equally likely.
-const FAULTS: [(What, Whom); 20] = [
-    (What::Kill, Whom::Leader),
-    (What::Kill, Whom::Leader),
-    (What::Kill, Whom::Leader),
-    (What::Kill, Whom::Any),
-    (What::Kill, Whom::Any),
-    (What::Kill, Whom::All),
-    (What::Stop, Whom::Leader),
-    (What::Stop, Whom::Leader),
-    (What::Stop, Whom::Any),
-    (What::HandOver, Whom::Any),
-    (What::HandOver, Whom::Any),
-    (What::DiskFull, Whom::Leader),
-    (What::DiskFull, Whom::Any),
-    (What::DiskLow, Whom::Leader),
-    (What::DiskLow, Whom::Any),
-    (What::Clock, Whom::Leader),
-    (What::Clock, Whom::Leader),
-    (What::Clock, Whom::Any),
-    (What::ClockAtStart, Whom::Leader),
-    (What::ClockAtStart, Whom::Any),
+const FAULTS: [(ChaosFault, FaultTarget); 20] = [
+    (ChaosFault::Kill, FaultTarget::Leader),
+    (ChaosFault::Kill, FaultTarget::Leader),
+    (ChaosFault::Kill, FaultTarget::Leader),
+    (ChaosFault::Kill, FaultTarget::Any),
+    (ChaosFault::Kill, FaultTarget::Any),
+    (ChaosFault::Kill, FaultTarget::All),
+    (ChaosFault::Stop, FaultTarget::Leader),
+    (ChaosFault::Stop, FaultTarget::Leader),
+    (ChaosFault::Stop, FaultTarget::Any),
+    (ChaosFault::HandOver, FaultTarget::Any),
+    (ChaosFault::HandOver, FaultTarget::Any),
+    (ChaosFault::DiskFull, FaultTarget::Leader),
+    (ChaosFault::DiskFull, FaultTarget::Any),
+    (ChaosFault::DiskLow, FaultTarget::Leader),
+    (ChaosFault::DiskLow, FaultTarget::Any),
+    (ChaosFault::Clock, FaultTarget::Leader),
+    (ChaosFault::Clock, FaultTarget::Leader),
+    (ChaosFault::Clock, FaultTarget::Any),
+    (ChaosFault::ClockAtStart, FaultTarget::Leader),
+    (ChaosFault::ClockAtStart, FaultTarget::Any),
 ];
 
 /// The largest clock jump in either direction, in seconds.
@@ -73,9 +73,9 @@ const GONE_WITHIN: Duration = Duration::from_secs(1);
 pub(super) fn processes(
     nodes: &[Node],
     disks: &[Disk],
-    mut seed: Seed,
+    mut seed: RandomStream,
     end: Instant,
-) -> Result<Tally, PeerError> {
+) -> Result<Tally, HarnessError> {
     let mut tally = Tally::new();
     loop {
         pause(seed.between(500, 2_500), end);
@@ -87,14 +87,14 @@ pub(super) fn processes(
         }
         // No node should have exited by itself. Check before the next fault hides an exit.
         if let Some(ended) = nodes.iter().find_map(Node::ended) {
-            return Err(PeerError::new(ended));
+            return Err(HarnessError::new(ended));
         }
         let Some(&(what, whom)) = FAULTS.get(kind) else {
             continue;
         };
         let place = match whom {
-            Whom::Leader => nodes::leader(nodes).unwrap_or(any),
-            Whom::All | Whom::Any => any,
+            FaultTarget::Leader => nodes::leader(nodes).unwrap_or(any),
+            FaultTarget::All | FaultTarget::Any => any,
         };
         let Some(node) = nodes.get(place) else {
             continue;
@@ -102,18 +102,18 @@ pub(super) fn processes(
         let hold = || pause(held, end);
         let mut name = format!("{} {}", what.name(), whom.name());
         match (what, disks.get(place)) {
-            (What::Clock | What::ClockAtStart, _) if !clock::can_be_set() => continue,
-            (What::Clock, _) => set_clock(node, seconds, hold)?,
-            (What::ClockAtStart, _) => start_under(node, seconds, hold)?,
-            (What::DiskFull | What::DiskLow, None) => continue,
-            (What::DiskFull, Some(disk)) => {
+            (ChaosFault::Clock | ChaosFault::ClockAtStart, _) if !clock::can_be_set() => continue,
+            (ChaosFault::Clock, _) => set_clock(node, seconds, hold)?,
+            (ChaosFault::ClockAtStart, _) => start_under(node, seconds, hold)?,
+            (ChaosFault::DiskFull | ChaosFault::DiskLow, None) => continue,
+            (ChaosFault::DiskFull, Some(disk)) => {
                 disk.leave(0)?;
                 hold();
                 if frees(node, disk)? {
                     name.push_str(", on which it stopped itself");
                 }
             }
-            (What::DiskLow, Some(disk)) => {
+            (ChaosFault::DiskLow, Some(disk)) => {
                 // Shrink repeatedly, since the node may have deleted files meanwhile.
                 says(node, "disk_full", || disk.leave(30))?;
                 hold();
@@ -122,10 +122,10 @@ pub(super) fn processes(
                 }
             }
             // May fail because of concurrent network faults.
-            (What::HandOver, _) => drop(node.command(&["cluster", "transfer"])),
-            (What::Kill, _) => {
+            (ChaosFault::HandOver, _) => drop(node.command(&["cluster", "transfer"])),
+            (ChaosFault::Kill, _) => {
                 let all = nodes.iter().enumerate();
-                let chosen = all.filter(|(at, _)| whom == Whom::All || *at == place);
+                let chosen = all.filter(|(at, _)| whom == FaultTarget::All || *at == place);
                 let chosen: Vec<&Node> = chosen.map(|(_, node)| node).collect();
                 chosen.iter().try_for_each(|node| node.kill())?;
                 hold();
@@ -133,7 +133,7 @@ pub(super) fn processes(
                     node.serve()?;
                 }
             }
-            (What::Stop, _) => {
+            (ChaosFault::Stop, _) => {
                 node.signal("-STOP")?;
                 hold();
                 node.signal("-CONT")?;
@@ -143,7 +143,7 @@ pub(super) fn processes(
     }
 }
 
-impl What {
+impl ChaosFault {
     const fn name(self) -> &'static str {
         match self {
             Self::Clock => "clock set and set back,",
@@ -157,7 +157,7 @@ impl What {
     }
 }
 
-impl Whom {
+impl FaultTarget {
     const fn name(self) -> &'static str {
         match self {
             Self::All => "all three",
@@ -168,7 +168,7 @@ impl Whom {
 }
 
 /// Draws a clock jump. Half are small enough for the node to follow.
-fn clock_seconds(seed: &mut Seed) -> i64 {
+fn clock_seconds(seed: &mut RandomStream) -> i64 {
     let most = if seed.chance(50) {
         CLOCK_FOLLOWED_S - 1
     } else {
@@ -178,7 +178,7 @@ fn clock_seconds(seed: &mut Seed) -> i64 {
     if seed.chance(50) { seconds } else { -seconds }
 }
 
-fn set_clock(node: &Node, seconds: i64, hold: impl FnOnce()) -> Result<(), PeerError> {
+fn set_clock(node: &Node, seconds: i64, hold: impl FnOnce()) -> Result<(), HarnessError> {
     clock::set(&node.dir, seconds)?;
     if seconds.unsigned_abs() > CLOCK_FOLLOWED_S {
         says(node, "clock", || Ok(()))?;
@@ -188,7 +188,7 @@ fn set_clock(node: &Node, seconds: i64, hold: impl FnOnce()) -> Result<(), PeerE
     Ok(())
 }
 
-fn start_under(node: &Node, seconds: i64, hold: impl FnOnce()) -> Result<(), PeerError> {
+fn start_under(node: &Node, seconds: i64, hold: impl FnOnce()) -> Result<(), HarnessError> {
     node.kill()?;
     clock::set(&node.dir, seconds)?;
     node.serve()?;
@@ -200,7 +200,7 @@ fn start_under(node: &Node, seconds: i64, hold: impl FnOnce()) -> Result<(), Pee
 }
 
 /// Restores a disk's space. Returns whether the node had stopped itself and was restarted.
-fn frees(node: &Node, disk: &Disk) -> Result<bool, PeerError> {
+fn frees(node: &Node, disk: &Disk) -> Result<bool, HarnessError> {
     let end = Instant::now() + GONE_WITHIN;
     disk.free()?;
     while Instant::now() < end {
@@ -217,8 +217,8 @@ fn frees(node: &Node, disk: &Disk) -> Result<bool, PeerError> {
 fn says(
     node: &Node,
     reason: &str,
-    cause: impl Fn() -> Result<(), PeerError>,
-) -> Result<(), PeerError> {
+    cause: impl Fn() -> Result<(), HarnessError>,
+) -> Result<(), HarnessError> {
     let end = Instant::now() + SEEN_WITHIN;
     while Instant::now() < end {
         cause()?;
@@ -227,7 +227,7 @@ fn says(
         }
         std::thread::sleep(CHECK_EVERY);
     }
-    Err(PeerError::new(format!(
+    Err(HarnessError::new(format!(
         "{} does not say `{reason}`, but `{}`",
         node.name,
         node.unready()
@@ -235,7 +235,7 @@ fn says(
 }
 
 /// Injects network faults until `end`. The network is healed when it returns.
-pub(super) fn weather(proxy: &Proxy, mut seed: Seed, end: Instant) -> Tally {
+pub(super) fn weather(proxy: &Proxy, mut seed: RandomStream, end: Instant) -> Tally {
     let mut tally = Tally::new();
     while Instant::now() < end {
         pause(seed.between(300, 2_000), end);

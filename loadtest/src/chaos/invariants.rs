@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::book::{Book, Pages};
-use super::client::{CallAnswer, Called};
-use super::witness::Seen;
+use super::audit_log::{AuditRecords, RawRecords};
+use super::client::{CallAnswer, RecordedClientCall};
+use super::witness::ReceivedCall;
 
 #[cfg(test)]
 mod tests;
@@ -16,15 +16,15 @@ const SHOWN_MAX: usize = 5;
 
 /// The observations of one run.
 pub(super) struct Run {
-    pub(super) made: Vec<Called>,
-    pub(super) seen: Vec<Seen>,
+    pub(super) made: Vec<RecordedClientCall>,
+    pub(super) seen: Vec<ReceivedCall>,
     /// How far the log's time may be ahead of the machine's clock, in microseconds.
     pub(super) ahead_us: u64,
     /// When each grant's revocation was acknowledged.
     pub(super) revoked: BTreeMap<String, u64>,
-    pub(super) book: Book,
+    pub(super) audit_log: AuditRecords,
     /// Each node's name and records.
-    pub(super) pages: Vec<(String, Pages)>,
+    pub(super) pages: Vec<(String, RawRecords)>,
     /// Each node's checkpoints: the three signed lines, by tree size.
     pub(super) notes: Vec<(String, BTreeMap<u64, String>)>,
 }
@@ -42,7 +42,7 @@ pub(super) fn no_more_than_the_limit(run: &Run, label: &str, limit: u64) -> Vec<
 /// After healing, the whole limit can be used. Source: the audit log's intents minus refunds, once
 /// every node denies.
 pub(super) fn all_of_the_limit(run: &Run, label: &str, limit: u64) -> Vec<String> {
-    let charged = run.book.charged(label);
+    let charged = run.audit_log.charged(label);
     let line = format!("`{label}`: {charged} calls are charged; the limit is {limit}");
     (charged != limit).then_some(line).into_iter().collect()
 }
@@ -50,9 +50,9 @@ pub(super) fn all_of_the_limit(run: &Run, label: &str, limit: u64) -> Vec<String
 /// A call reaches the server only after its intent is in the audit log, and the log's time does not
 /// jump with one node's clock. Source: the witness against the audit log.
 pub(super) fn an_intent_before_each_call(run: &Run) -> Vec<String> {
-    let breach = |seen: &Seen| {
-        let Seen { number, at_us } = *seen;
-        match run.book.intents.get(&number) {
+    let breach = |seen: &ReceivedCall| {
+        let ReceivedCall { number, at_us } = *seen;
+        match run.audit_log.intents.get(&number) {
             None => Some(format!(
                 "call {number} reached the server; no book has its intent"
             )),
@@ -76,7 +76,7 @@ pub(super) fn nothing_twice(run: &Run) -> Vec<String> {
     let mut before = HashSet::new();
     let again = run.seen.iter().filter(|seen| !before.insert(seen.number));
     let sent = again.map(|seen| format!("call {} reached the server twice", seen.number));
-    let twice = run.book.twice.iter();
+    let twice = run.audit_log.twice.iter();
     let admitted = twice.map(|number| format!("call {number} has two intents in the book"));
     sent.chain(admitted).collect()
 }
@@ -87,14 +87,14 @@ pub(super) fn no_call_after_a_revoke(run: &Run) -> Vec<String> {
     let seen: HashSet<u64> = run.seen.iter().map(|seen| seen.number).collect();
     let mut lines = Vec::new();
     for (label, acknowledged) in &run.revoked {
-        let Some(record) = run.book.revoked.get(label) else {
+        let Some(record) = run.audit_log.revoked.get(label) else {
             lines.push(format!("`{label}` is revoked, says a node; no book has it"));
             continue;
         };
         for call in run.made.iter().filter(|call| call.label == *label) {
             let number = call.number;
             let intent = run
-                .book
+                .audit_log
                 .intents
                 .get(&number)
                 .filter(|intent| intent.allowed);
@@ -117,9 +117,9 @@ pub(super) fn no_call_after_a_revoke(run: &Run) -> Vec<String> {
 /// Source: the clients against the audit log and the witness.
 pub(super) fn every_answer_is_on_record(run: &Run) -> Vec<String> {
     let seen: HashSet<u64> = run.seen.iter().map(|seen| seen.number).collect();
-    let breach = |call: &Called| {
+    let breach = |call: &RecordedClientCall| {
         let number = call.number;
-        let intent = run.book.intents.get(&number);
+        let intent = run.audit_log.intents.get(&number);
         let outcome = intent.and_then(|intent| intent.outcome.as_ref());
         match call.answer {
             CallAnswer::Done if !seen.contains(&number) => Some(format!(

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::client::{CallAnswer, Calls, Holder};
+use super::client::{CallAnswer, Calls, GrantAccess};
 use super::nodes::Node;
 use super::now_us;
-use super::seed::Seed;
+use super::seed::RandomStream;
 
 /// The pause between calls of the grant that should have quota left at the end.
 const STEADY_PAUSE: Duration = Duration::from_millis(400);
@@ -29,7 +29,7 @@ pub(super) type Revoked = Mutex<BTreeMap<String, u64>>;
 pub(super) fn limited(
     calls: &Calls,
     node: &Node,
-    holder: &Holder,
+    holder: &GrantAccess,
     steady: bool,
     stop: &AtomicBool,
 ) {
@@ -48,11 +48,11 @@ pub(super) fn limited(
 }
 
 /// Until `stop`: creates a grant, uses it at all nodes, revokes it under load, and keeps calling.
-pub(super) fn come_and_go(
+pub(super) fn churn_grants(
     calls: &Calls,
     nodes: &[Node],
     revoked: &Revoked,
-    mut seed: Seed,
+    mut seed: RandomStream,
     stop: &AtomicBool,
 ) {
     let mut number = 0;
@@ -88,7 +88,7 @@ pub(super) fn come_and_go(
 }
 
 /// Revokes a grant, retrying at random nodes. Returns when the revocation was acknowledged.
-fn revoke(nodes: &[Node], label: &str, seed: &mut Seed) -> Option<u64> {
+fn revoke(nodes: &[Node], label: &str, seed: &mut RandomStream) -> Option<u64> {
     let end = Instant::now() + REVOKED_WITHIN;
     while Instant::now() < end {
         let node = nodes.get(seed.below(nodes.len()))?;

@@ -9,7 +9,7 @@
     reason = "callers and faults live by the machine's clock, and scratch files need no durability"
 )]
 
-mod book;
+mod audit_log;
 mod credentials;
 mod disk;
 mod faults;
@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use tempfile::TempDir;
 
-use self::book::Book;
+use self::audit_log::AuditRecords;
 pub(crate) use self::credentials::{Credentials, credentials};
 use self::disk::Disk;
 use self::faults::Tally;
@@ -36,12 +36,12 @@ use self::invariants::Run;
 use self::load::Revoked;
 use self::proxy::Proxy;
 pub(crate) use self::upgrade::{Upgrade, upgrade};
-use crate::cluster::client::{CallAnswer, Calls, Holder};
+use crate::cluster::client::{CallAnswer, Calls, GrantAccess};
 use crate::cluster::nodes::{Node, Ports};
-use crate::cluster::seed::Seed;
+use crate::cluster::seed::RandomStream;
 use crate::cluster::witness::Witness;
 use crate::cluster::{CHECK_EVERY, NODES, client, clock, nodes, now_us, seed, witness};
-use crate::peers::{PeerError, program};
+use crate::processes::{HarnessError, executable};
 
 /// How long every node may take to serve again after the faults end.
 const HEALED_WITHIN: Duration = Duration::from_secs(60);
@@ -69,7 +69,7 @@ pub(crate) struct Chaos {
 }
 
 /// Runs the scenario. Fails if an invariant was violated.
-pub(crate) fn run(chaos: &Chaos) -> Result<ExitCode, PeerError> {
+pub(crate) fn run(chaos: &Chaos) -> Result<ExitCode, HarnessError> {
     let home = TempDir::with_prefix("tollbook-chaos-")?;
     let by_time = chaos.seconds.saturating_mul(25).max(1_000);
     let limit = chaos.limit.unwrap_or(by_time);
@@ -97,7 +97,7 @@ pub(crate) fn run(chaos: &Chaos) -> Result<ExitCode, PeerError> {
 }
 
 /// Prints the violations. On failure, keeps the data directories and prints how to rerun.
-fn conclude(home: TempDir, outcome: Result<Vec<String>, PeerError>, again: &str) -> ExitCode {
+fn conclude(home: TempDir, outcome: Result<Vec<String>, HarnessError>, again: &str) -> ExitCode {
     let violations = match outcome {
         Ok(violations) => violations,
         Err(error) => vec![format!("the run broke off: {error}")],
@@ -115,14 +115,19 @@ fn conclude(home: TempDir, outcome: Result<Vec<String>, PeerError>, again: &str)
 }
 
 /// Mounts a disk for each node. Returns none if mounting is not permitted.
-fn disks(home: &Path) -> Result<Vec<Disk>, PeerError> {
+fn disks(home: &Path) -> Result<Vec<Disk>, HarnessError> {
     let mount = |place| Disk::mount(&nodes::dir(home, place));
     let disks: Result<Vec<_>, _> = (0..NODES).map(mount).collect();
     Ok(disks?.into_iter().flatten().collect())
 }
 
 /// Performs a whole run and returns the violations.
-fn play(chaos: &Chaos, limit: u64, home: &Path, disks: &[Disk]) -> Result<Vec<String>, PeerError> {
+fn play(
+    chaos: &Chaos,
+    limit: u64,
+    home: &Path,
+    disks: &[Disk],
+) -> Result<Vec<String>, HarnessError> {
     let witness = Witness::start()?;
     witness.note_arguments();
     let ports = Ports::free()?;
@@ -130,7 +135,7 @@ fn play(chaos: &Chaos, limit: u64, home: &Path, disks: &[Disk]) -> Result<Vec<St
     for place in (0..NODES).filter(|_| clock::can_be_set()) {
         clock::set(&nodes::dir(home, place), 0)?;
     }
-    let nodes = nodes::start(home, &ports, &program()?, |node| proxy.advertised(node))?;
+    let nodes = nodes::start(home, &ports, &executable()?, |node| proxy.advertised(node))?;
     let holders = set_up(&nodes, home, &witness, limit)?;
     let auditor = nodes.first().map(|node| payloads::auditor(node, home));
     let auditor = auditor.transpose()?.unwrap_or_default();
@@ -147,12 +152,12 @@ fn play(chaos: &Chaos, limit: u64, home: &Path, disks: &[Disk]) -> Result<Vec<St
     broken.extend(stop(&nodes)?);
     let run = gather(&nodes, &calls, &witness, revoked)?;
     show(&run, &tally, &proxy);
-    broken.extend(judge(&run, &holders, limit));
+    broken.extend(check(&run, &holders, limit));
     Ok(broken)
 }
 
 /// Stops all nodes gracefully and verifies their audit logs.
-fn stop(nodes: &[Node]) -> Result<Vec<String>, PeerError> {
+fn stop(nodes: &[Node]) -> Result<Vec<String>, HarnessError> {
     let mut broken = Vec::new();
     for node in nodes {
         node.signal("-TERM")?;
@@ -165,7 +170,7 @@ fn stop(nodes: &[Node]) -> Result<Vec<String>, PeerError> {
 }
 
 /// Checks all invariants.
-fn judge(run: &Run, holders: &[Holder], limit: u64) -> Vec<String> {
+fn check(run: &Run, holders: &[GrantAccess], limit: u64) -> Vec<String> {
     let mut broken = Vec::new();
     for holder in holders {
         let label = &holder.label;
@@ -192,10 +197,10 @@ fn set_up(
     home: &Path,
     witness: &Witness,
     limit: u64,
-) -> Result<Vec<Holder>, PeerError> {
+) -> Result<Vec<GrantAccess>, HarnessError> {
     let first = nodes
         .first()
-        .ok_or_else(|| PeerError::new("no node".into()))?;
+        .ok_or_else(|| HarnessError::new("no node".into()))?;
     first.command(&["server", "add", "witness", "--url", &witness.url])?;
     let limited = FREE.replace(
         "{}",
@@ -219,12 +224,12 @@ fn under_faults(
     chaos: &Chaos,
     (nodes, disks): (&[Node], &[Disk]),
     proxy: &Proxy,
-    holders: &[Holder],
+    holders: &[GrantAccess],
     (calls, revoked): (&Calls, &Revoked),
-) -> Result<Tally, PeerError> {
+) -> Result<Tally, HarnessError> {
     let stop = AtomicBool::new(false);
     let end = Instant::now() + Duration::from_secs(chaos.seconds);
-    let stream = |number| Seed::stream(chaos.seed, number);
+    let stream = |number| RandomStream::stream(chaos.seed, number);
     std::thread::scope(|scope| {
         for node in nodes {
             for (holder, (_, steady)) in holders.iter().zip(LIMITED) {
@@ -232,7 +237,7 @@ fn under_faults(
                 scope.spawn(move || load::limited(calls, node, holder, steady, stop));
             }
         }
-        scope.spawn(|| load::come_and_go(calls, nodes, revoked, stream(1), &stop));
+        scope.spawn(|| load::churn_grants(calls, nodes, revoked, stream(1), &stop));
         let weather = scope.spawn(|| faults::weather(proxy, stream(2), end));
         let befallen = faults::processes(nodes, disks, stream(3), end);
         let weather = weather.join();
@@ -245,7 +250,7 @@ fn under_faults(
 }
 
 /// Uses up the rest of the quota by calling the nodes in turn until each one denies.
-fn use_up(calls: &Calls, nodes: &[Node], holder: &Holder, limit: u64) -> Option<String> {
+fn use_up(calls: &Calls, nodes: &[Node], holder: &GrantAccess, limit: u64) -> Option<String> {
     let mut callers: Vec<_> = nodes.iter().map(|node| calls.at(&node.data)).collect();
     let mut end = Instant::now() + HEALED_WITHIN;
     let mut denied = 0;
@@ -283,7 +288,7 @@ fn use_up(calls: &Calls, nodes: &[Node], holder: &Holder, limit: u64) -> Option<
 }
 
 /// Waits until all nodes hold the same newest checkpoint.
-fn settle(nodes: &[Node]) -> Result<Option<String>, PeerError> {
+fn settle(nodes: &[Node]) -> Result<Option<String>, HarnessError> {
     let end = Instant::now() + SETTLED_WITHIN;
     loop {
         let mut newest = Vec::new();
@@ -310,9 +315,9 @@ fn settle(nodes: &[Node]) -> Result<Option<String>, PeerError> {
 /// Runs `tollbook audit verify` on a node's audit log and returns any failure. Warnings are
 /// accepted: an intent without an outcome yet, a held clock, or a stop record that no quorum was
 /// left to sign.
-fn verify(node: &Node) -> Result<Option<String>, PeerError> {
+fn verify(node: &Node) -> Result<Option<String>, HarnessError> {
     let verify = ["audit", "verify", "--json"];
-    let done = Command::new(program()?)
+    let done = Command::new(executable()?)
         .args(verify)
         .arg(&node.dir)
         .output()?;
@@ -323,7 +328,7 @@ fn verify(node: &Node) -> Result<Option<String>, PeerError> {
 }
 
 /// The signed lines of a node's checkpoints, by size.
-fn notes(dir: &Path) -> Result<BTreeMap<u64, String>, PeerError> {
+fn notes(dir: &Path) -> Result<BTreeMap<u64, String>, HarnessError> {
     let mut notes = BTreeMap::new();
     for entry in std::fs::read_dir(dir.join("log/checkpoints"))? {
         let path = entry?.path();
@@ -343,23 +348,24 @@ fn gather(
     calls: &Calls,
     witness: &Witness,
     revoked: Revoked,
-) -> Result<Run, PeerError> {
+) -> Result<Run, HarnessError> {
     let mut pages = Vec::new();
     let mut all_notes = Vec::new();
     for node in nodes {
-        pages.push((node.name.clone(), book::read(&node.dir)?));
+        pages.push((node.name.clone(), audit_log::read(&node.dir)?));
         all_notes.push((node.name.clone(), notes(&node.dir)?));
     }
     let longest = pages
         .iter()
         .max_by_key(|(_, pages)| pages.last_key_value().map(|last| *last.0));
-    let book = longest.map_or_else(Book::default, |(_, pages)| Book::of(pages));
+    let audit_log =
+        longest.map_or_else(AuditRecords::default, |(_, pages)| AuditRecords::of(pages));
     Ok(Run {
         made: calls.made(),
         seen: witness.seen(),
         ahead_us: if clock::can_be_set() { AHEAD_US } else { 0 },
         revoked: revoked.into_inner(),
-        book,
+        audit_log,
         pages,
         notes: all_notes,
     })

@@ -12,18 +12,18 @@ use serde_json::{Value, json};
 use tollbook::client::{AdminClient, ClientError, NodeLocation};
 use tollbook_audit::payload::{PayloadFiles, reference_in};
 
-use super::book::{self, Book};
+use super::audit_log::{self, AuditRecords};
 use super::invariants::shortened;
 use super::nodes::{self, Node};
 use super::witness::Witness;
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// How long a node that caught up by snapshot may take to fetch its payloads.
 const REPAIRED_WITHIN: Duration = Duration::from_secs(60);
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// Creates an auditor, and returns the file with the token.
-pub(super) fn auditor(node: &Node, home: &Path) -> Result<PathBuf, PeerError> {
+pub(super) fn auditor(node: &Node, home: &Path) -> Result<PathBuf, HarnessError> {
     let token = node.command(&["role", "add", "chaos-auditor", "--role", "auditor"])?;
     let file = home.join("auditor.token");
     nodes::scratch(&file, &token)?;
@@ -36,7 +36,7 @@ pub(super) fn check(
     nodes: &[Node],
     token_file: &Path,
     witness: &Witness,
-) -> Result<Vec<String>, PeerError> {
+) -> Result<Vec<String>, HarnessError> {
     let received = witness.arguments();
     let mut broken = Vec::new();
     for node in nodes {
@@ -47,9 +47,12 @@ pub(super) fn check(
             std::thread::sleep(CHECK_EVERY);
             lines = damaged(node)?;
         }
-        let (book, shown) = (Book::of(&book::read(&node.dir)?), read(node, token_file)?);
+        let (audit_log, shown) = (
+            AuditRecords::of(&audit_log::read(&node.dir)?),
+            read(node, token_file)?,
+        );
         for (number, sent) in &received {
-            let intent = book.intents.get(number);
+            let intent = audit_log.intents.get(number);
             let stored = intent.and_then(|intent| shown.get(&intent.index));
             if stored != Some(sent) {
                 let name = &node.name;
@@ -69,9 +72,9 @@ pub(super) fn check(
 }
 
 /// A line for each payload that is not intact in the node's own directory.
-fn damaged(node: &Node) -> Result<Vec<String>, PeerError> {
+fn damaged(node: &Node) -> Result<Vec<String>, HarnessError> {
     let mut files = PayloadFiles::open(&node.dir);
-    let records = book::read(&node.dir)?.into_iter();
+    let records = audit_log::read(&node.dir)?.into_iter();
     let lines = records.filter_map(|(index, record)| {
         let fault = files.read(index, &reference_in(&record)?).err()?;
         Some(format!("{}: record {index}: {fault}", node.name))
@@ -80,7 +83,7 @@ fn damaged(node: &Node) -> Result<Vec<String>, PeerError> {
 }
 
 /// The plaintext of each payload, or why there is none, by record index.
-fn read(node: &Node, token_file: &Path) -> Result<HashMap<u64, String>, PeerError> {
+fn read(node: &Node, token_file: &Path) -> Result<HashMap<u64, String>, HarnessError> {
     let location = NodeLocation {
         dir: Some(node.dir.clone()),
         token_file: Some(token_file.to_owned()),
@@ -96,6 +99,6 @@ fn read(node: &Node, token_file: &Path) -> Result<HashMap<u64, String>, PeerErro
             Ok::<_, ClientError>(())
         })
     });
-    asked.map_err(|error| PeerError::new(format!("{}: {error}", node.name)))?;
+    asked.map_err(|error| HarnessError::new(format!("{}: {error}", node.name)))?;
     Ok(shown)
 }

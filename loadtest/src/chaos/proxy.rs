@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 
 use super::NODES;
-use super::seed::Seed;
+use super::seed::RandomStream;
 
 /// The most queued datagrams. Further ones are dropped, as on a congested link.
 const QUEUE_MAX: usize = 16_384;
@@ -37,7 +37,7 @@ pub(super) struct Link {
 
 /// The proxy's traffic counters.
 #[derive(Debug, Default)]
-pub(super) struct Passed {
+pub(super) struct ProxyCounters {
     pub(super) datagrams: AtomicU64,
     pub(super) dropped: AtomicU64,
 }
@@ -53,7 +53,7 @@ struct Shared {
     waiting: Mutex<(u64, BinaryHeap<Waiting>)>,
     more: Condvar,
     stop: AtomicBool,
-    passed: Passed,
+    passed: ProxyCounters,
 }
 
 /// The proxy. Dropping it stops its threads.
@@ -75,11 +75,11 @@ impl Proxy {
             waiting: Mutex::default(),
             more: Condvar::new(),
             stop: AtomicBool::new(false),
-            passed: Passed::default(),
+            passed: ProxyCounters::default(),
         });
         for to in 0..NODES {
             let shared = Arc::clone(&shared);
-            let seed = Seed::stream(seed, 100 + u64::try_from(to).unwrap_or_default());
+            let seed = RandomStream::stream(seed, 100 + u64::try_from(to).unwrap_or_default());
             std::thread::spawn(move || shared.receive(to, seed));
         }
         let sender = Arc::clone(&shared);
@@ -107,7 +107,7 @@ impl Proxy {
         *self.0.links.lock() = Default::default();
     }
 
-    pub(super) fn passed(&self) -> &Passed {
+    pub(super) fn passed(&self) -> &ProxyCounters {
         &self.0.passed
     }
 }
@@ -120,7 +120,7 @@ impl Drop for Proxy {
 }
 
 impl Shared {
-    fn receive(&self, to: usize, mut seed: Seed) {
+    fn receive(&self, to: usize, mut seed: RandomStream) {
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
         let Some(socket) = self.sockets.get(to) else {
             return;
@@ -137,7 +137,7 @@ impl Shared {
         }
     }
 
-    fn pass(&self, from: usize, to: usize, bytes: &[u8], seed: &mut Seed) {
+    fn pass(&self, from: usize, to: usize, bytes: &[u8], seed: &mut RandomStream) {
         self.passed.datagrams.fetch_add(1, Ordering::Relaxed);
         let link = self
             .links

@@ -1,7 +1,7 @@
 //! `loadtest upgrade`: a rolling upgrade of three nodes from the previous build, under load. Uses
 //! the same clients, witness and invariants as `loadtest chaos`.
 
-mod tools;
+mod features;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,12 +17,12 @@ use super::faults::Tally;
 use super::invariants::{self, Run};
 use super::load::{self, Revoked};
 use super::proxy::Proxy;
-use super::{HEALED_WITHIN, LIMITED, conclude, gather, judge, set_up, settle, show, stop, use_up};
+use super::{HEALED_WITHIN, LIMITED, check, conclude, gather, set_up, settle, show, stop, use_up};
 use crate::cluster::CHECK_EVERY;
-use crate::cluster::client::{CallAnswer, Calls, Holder};
+use crate::cluster::client::{CallAnswer, Calls, GrantAccess};
 use crate::cluster::nodes::{self, Node, Ports};
 use crate::cluster::witness::Witness;
-use crate::peers::{PeerError, program};
+use crate::processes::{HarnessError, executable};
 
 /// Seconds that the old binary may take to reject an upgraded data directory.
 const REFUSED_WITHIN_S: &str = "20";
@@ -41,7 +41,7 @@ pub(crate) struct Upgrade {
 }
 
 /// Runs the scenario. Fails if an invariant was violated.
-pub(crate) fn upgrade(upgrade: &Upgrade) -> Result<ExitCode, PeerError> {
+pub(crate) fn upgrade(upgrade: &Upgrade) -> Result<ExitCode, HarnessError> {
     let home = TempDir::with_prefix("tollbook-upgrade-")?;
     let outcome = play(upgrade, home.path());
     let (from, limit) = (upgrade.from.display(), upgrade.limit);
@@ -49,7 +49,7 @@ pub(crate) fn upgrade(upgrade: &Upgrade) -> Result<ExitCode, PeerError> {
     Ok(conclude(home, outcome, &again))
 }
 
-fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, PeerError> {
+fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, HarnessError> {
     let witness = Witness::start()?;
     let ports = Ports::free()?;
     let proxy = Proxy::start(ports.each_ref().map(|ports| ports.peer), 1)?;
@@ -57,14 +57,14 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, PeerError> {
     let holders = set_up(&nodes, home, &witness, upgrade.limit)?;
     let first = nodes
         .first()
-        .ok_or_else(|| PeerError::new("no node".into()))?;
+        .ok_or_else(|| HarnessError::new("no node".into()))?;
     let free = first.grant("free", "free")?;
     let calls = Calls::default();
     let mut broken = under_load(&nodes, &calls, &holders, &free, || {
         one_by_one(&nodes, &calls, &free)
     })?;
     broken.extend(nodes.iter().filter_map(Node::ended));
-    let asking = tools::write(first, &calls)?;
+    let asking = features::write(first, &calls)?;
     for holder in &holders {
         broken.extend(use_up(&calls, &nodes, holder, upgrade.limit));
     }
@@ -72,7 +72,7 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, PeerError> {
     broken.extend(stop(&nodes)?);
     let run = gather(&nodes, &calls, &witness, Revoked::default())?;
     show(&run, &Tally::default(), &proxy);
-    broken.extend(judge(&run, &holders, upgrade.limit));
+    broken.extend(check(&run, &holders, upgrade.limit));
     broken.extend(invariants::shortened(no_call_lost(&run)));
     broken.extend(digests(&run));
     broken.extend(no_way_back(&upgrade.from, &nodes, &calls, &free, &asking)?);
@@ -84,10 +84,10 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, PeerError> {
 fn under_load(
     nodes: &[Node],
     calls: &Calls,
-    holders: &[Holder],
-    free: &Holder,
-    work: impl FnOnce() -> Result<Vec<String>, PeerError>,
-) -> Result<Vec<String>, PeerError> {
+    holders: &[GrantAccess],
+    free: &GrantAccess,
+    work: impl FnOnce() -> Result<Vec<String>, HarnessError>,
+) -> Result<Vec<String>, HarnessError> {
     let end = AtomicBool::new(false);
     let limited = holders.iter().zip(LIMITED.map(|(_, steady)| steady));
     let callers: Vec<_> = limited.chain([(free, false)]).collect();
@@ -105,27 +105,34 @@ fn under_load(
 }
 
 /// Upgrades each node as described in docs/how-to/upgrade.md, and checks the cluster after each.
-fn one_by_one(nodes: &[Node], calls: &Calls, free: &Holder) -> Result<Vec<String>, PeerError> {
+fn one_by_one(
+    nodes: &[Node],
+    calls: &Calls,
+    free: &GrantAccess,
+) -> Result<Vec<String>, HarnessError> {
     let mut broken = Vec::new();
     broken.extend(all_serve(nodes, calls, free));
     let before = version(nodes);
-    let new = program()?;
+    let new = executable()?;
     for (place, node) in nodes.iter().enumerate() {
         let began = Instant::now();
         node.command(&["cluster", "drain"])?;
         node.signal("-TERM")?;
         broken.extend(node.wait()?);
-        node.change_program(&new);
+        node.change_stdio(&new);
         node.serve_ready()?;
         broken.extend(all_serve(nodes, calls, free));
-        broken.extend(same_books(nodes)?);
+        broken.extend(same_audit_logs(nodes)?);
         println!(
             "{} upgraded, all serve after {} ms",
             node.name,
             began.elapsed().as_millis()
         );
-        if let Some(old @ [_, ..]) = nodes.get(place + 1..) {
-            broken.extend(tools::is_refused(node, old));
+        // A cluster of 0.7.0 already has the features that `is_refused` tries.
+        if let Some(old @ [_, ..]) = nodes.get(place + 1..)
+            && before < Some(tollbook_state::command::SERVER_OPTIONS.into())
+        {
+            broken.extend(features::is_refused(node, old));
         }
         if place + 1 < nodes.len() && version(nodes) != before {
             broken.push(format!("the version rose before {} nodes", nodes.len()));
@@ -161,7 +168,7 @@ fn version(nodes: &[Node]) -> Option<u64> {
 }
 
 /// Checks that a call succeeds at each node.
-fn all_serve(nodes: &[Node], calls: &Calls, free: &Holder) -> Option<String> {
+fn all_serve(nodes: &[Node], calls: &Calls, free: &GrantAccess) -> Option<String> {
     let end = Instant::now() + HEALED_WITHIN;
     for node in nodes {
         let mut caller = calls.at(&node.data);
@@ -176,7 +183,7 @@ fn all_serve(nodes: &[Node], calls: &Calls, free: &Holder) -> Option<String> {
 }
 
 /// Checks that each segment has the same bytes on all nodes, up to the shorter length.
-fn same_books(nodes: &[Node]) -> Result<Vec<String>, PeerError> {
+fn same_audit_logs(nodes: &[Node]) -> Result<Vec<String>, HarnessError> {
     let mut known: BTreeMap<_, (&str, Vec<u8>)> = BTreeMap::new();
     let mut broken = Vec::new();
     for node in nodes {
@@ -201,7 +208,7 @@ fn same_books(nodes: &[Node]) -> Result<Vec<String>, PeerError> {
 /// the audit log.
 fn no_call_lost(run: &Run) -> Vec<String> {
     let lost = run.made.iter().filter(|call| match call.answer {
-        CallAnswer::Nothing => run.book.intents.contains_key(&call.number),
+        CallAnswer::Nothing => run.audit_log.intents.contains_key(&call.number),
         CallAnswer::Unsettled => true,
         CallAnswer::Denied | CallAnswer::Done | CallAnswer::Refused(_) => false,
     });
@@ -241,9 +248,9 @@ fn no_way_back(
     older: &Path,
     nodes: &[Node],
     calls: &Calls,
-    free: &Holder,
-    asking: &Holder,
-) -> Result<Vec<String>, PeerError> {
+    free: &GrantAccess,
+    asking: &GrantAccess,
+) -> Result<Vec<String>, HarnessError> {
     let mut broken = Vec::new();
     for node in nodes {
         let tried = Command::new("timeout")
@@ -265,15 +272,15 @@ fn no_way_back(
     // Start all before waiting, since a node is only ready with a quorum.
     let started: Result<Vec<_>, _> = nodes.iter().map(Node::serve).collect();
     for ready in started? {
-        let late = |_| PeerError::new("a node was not ready after the older program".into());
+        let late = |_| HarnessError::new("a node was not ready after the older program".into());
         ready.recv_timeout(HEALED_WITHIN).map_err(late)?;
     }
     broken.extend(all_serve(nodes, calls, free));
     for node in nodes {
-        broken.extend(tools::are_kept(node, calls, asking)?);
+        broken.extend(features::are_kept(node, calls, asking)?);
     }
     broken.extend(settle(nodes)?);
     broken.extend(stop(nodes)?);
-    broken.extend(same_books(nodes)?);
+    broken.extend(same_audit_logs(nodes)?);
     Ok(broken)
 }

@@ -22,7 +22,7 @@ const META: &str = concat!(
 
 /// A client's credentials for one grant.
 #[derive(Clone, Debug)]
-pub(crate) struct Holder {
+pub(crate) struct GrantAccess {
     pub(crate) label: String,
     pub(crate) path: String,
     pub(crate) token: String,
@@ -45,7 +45,7 @@ pub(crate) enum CallAnswer {
 
 /// A call, as its caller saw it.
 #[derive(Clone, Debug)]
-pub(crate) struct Called {
+pub(crate) struct RecordedClientCall {
     pub(crate) number: u64,
     pub(crate) label: String,
     /// The machine's time before the first byte was sent.
@@ -57,24 +57,24 @@ pub(crate) struct Called {
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     next: AtomicU64,
-    made: Mutex<Vec<Called>>,
+    made: Mutex<Vec<RecordedClientCall>>,
 }
 
 /// A client of one node that records its calls.
 #[derive(Debug)]
 pub(crate) struct Caller<'a> {
     calls: &'a Calls,
-    line: Line,
+    line: NodeConnection,
 }
 
 /// A lazily opened connection to one node.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct NodeConnection {
     address: String,
     stream: Option<BufReader<TcpStream>>,
 }
 
-impl Holder {
+impl GrantAccess {
     /// Takes the endpoint and token that `grant create` prints.
     pub(crate) fn new(label: String, endpoint: &str, token: String) -> Self {
         let path = endpoint.split_once("/mcp/").map_or("", |at| at.1);
@@ -91,22 +91,22 @@ impl Calls {
     pub(crate) fn at(&self, address: &str) -> Caller<'_> {
         Caller {
             calls: self,
-            line: Line::to(address),
+            line: NodeConnection::to(address),
         }
     }
 
-    pub(crate) fn made(&self) -> Vec<Called> {
+    pub(crate) fn made(&self) -> Vec<RecordedClientCall> {
         self.made.lock().clone()
     }
 }
 
 impl Caller<'_> {
     /// Makes one call and records it.
-    pub(crate) fn call(&mut self, holder: &Holder) -> CallAnswer {
+    pub(crate) fn call(&mut self, holder: &GrantAccess) -> CallAnswer {
         let number = self.calls.next.fetch_add(1, Ordering::Relaxed) + 1;
         let from_us = now_us();
         let answer = self.line.call(number, holder);
-        self.calls.made.lock().push(Called {
+        self.calls.made.lock().push(RecordedClientCall {
             number,
             label: holder.label.clone(),
             from_us,
@@ -116,7 +116,7 @@ impl Caller<'_> {
     }
 }
 
-impl Line {
+impl NodeConnection {
     pub(crate) fn to(address: &str) -> Self {
         Self {
             address: address.to_owned(),
@@ -139,7 +139,7 @@ impl Line {
     }
 
     /// Makes a call that the audit log and the server will identify by `number`.
-    pub(crate) fn call(&mut self, number: u64, holder: &Holder) -> CallAnswer {
+    pub(crate) fn call(&mut self, number: u64, holder: &GrantAccess) -> CallAnswer {
         let answer = self.exchange(number, holder).unwrap_or(CallAnswer::Nothing);
         if answer == CallAnswer::Nothing {
             self.stream = None;
@@ -147,7 +147,7 @@ impl Line {
         answer
     }
 
-    fn exchange(&mut self, number: u64, holder: &Holder) -> std::io::Result<CallAnswer> {
+    fn exchange(&mut self, number: u64, holder: &GrantAccess) -> std::io::Result<CallAnswer> {
         // Formatted by hand, because the clients compete with the nodes for CPU time.
         let body = format!(
             r#"{{"jsonrpc":"2.0","id":{number},"method":"tools/call","params":{{"name":"count","#

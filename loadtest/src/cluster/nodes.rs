@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
-use super::client::Holder;
+use super::client::GrantAccess;
 use super::{CHECK_EVERY, NODES, clock, http};
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// The timeout for a healthy node to become ready, or to stop gracefully.
 const READY_OR_STOPPED_WITHIN: Duration = Duration::from_secs(60);
@@ -28,7 +28,7 @@ pub(crate) struct Node {
     pub(crate) admin: String,
     peer: String,
     /// The `tollbook` binary that the node runs.
-    program: Mutex<PathBuf>,
+    executable: Mutex<PathBuf>,
     child: Mutex<Option<Child>>,
 }
 
@@ -77,9 +77,9 @@ pub(crate) fn dir(home: &Path, place: usize) -> PathBuf {
 pub(crate) fn start(
     home: &Path,
     ports: &[Ports],
-    program: &Path,
+    executable: &Path,
     advertised: impl Fn(usize) -> std::io::Result<String>,
-) -> Result<Vec<Node>, PeerError> {
+) -> Result<Vec<Node>, HarnessError> {
     let mut nodes: Vec<Node> = Vec::new();
     for (place, ports) in ports.iter().enumerate() {
         let node = make(
@@ -87,7 +87,7 @@ pub(crate) fn start(
             place,
             nodes.first(),
             ports,
-            program,
+            executable,
             &advertised(place)?,
         )?;
         node.serve_ready()?;
@@ -106,9 +106,9 @@ pub(crate) fn make(
     place: usize,
     first: Option<&Node>,
     ports: &Ports,
-    program: &Path,
+    executable: &Path,
     advertised: &str,
-) -> Result<Node, PeerError> {
+) -> Result<Node, HarnessError> {
     let at = |port: u16| format!("127.0.0.1:{port}");
     let name = name(place);
     let node = Node {
@@ -117,7 +117,7 @@ pub(crate) fn make(
         admin: at(ports.admin),
         peer: at(ports.peer),
         name: name.clone(),
-        program: Mutex::new(program.to_owned()),
+        executable: Mutex::new(executable.to_owned()),
         child: Mutex::new(None),
     };
     let listens = ["--listen", &node.data, "--admin", &node.admin];
@@ -154,26 +154,26 @@ pub(crate) fn leader(nodes: &[Node]) -> Option<usize> {
 
 impl Node {
     /// Starts the process, and returns when it is ready.
-    pub(crate) fn serve_ready(&self) -> Result<(), PeerError> {
-        let late = |_| PeerError::new(format!("{} was not ready in time", self.name));
+    pub(crate) fn serve_ready(&self) -> Result<(), HarnessError> {
+        let late = |_| HarnessError::new(format!("{} was not ready in time", self.name));
         self.serve()?
             .recv_timeout(READY_OR_STOPPED_WITHIN)
             .map_err(late)
     }
 
     /// Sets the binary that the node runs from its next start.
-    pub(crate) fn change_program(&self, program: &Path) {
-        program.clone_into(&mut self.program.lock());
+    pub(crate) fn change_stdio(&self, executable: &Path) {
+        executable.clone_into(&mut self.executable.lock());
     }
 
-    fn program(&self) -> PathBuf {
-        self.program.lock().clone()
+    fn executable(&self) -> PathBuf {
+        self.executable.lock().clone()
     }
 
     /// Starts the process. The channel signals readiness. The process log is written next to the
     /// data directory.
-    pub(crate) fn serve(&self) -> Result<Receiver<()>, PeerError> {
-        let mut child = Command::new(self.program())
+    pub(crate) fn serve(&self) -> Result<Receiver<()>, HarnessError> {
+        let mut child = Command::new(self.executable())
             .args(["serve", "--dir"])
             .arg(&self.dir)
             .envs(clock::environment(&self.dir))
@@ -182,7 +182,7 @@ impl Node {
             .stderr(Stdio::piped())
             .spawn()?;
         let said = child.stderr.take();
-        let said = said.ok_or_else(|| PeerError::new("no stderr".into()))?;
+        let said = said.ok_or_else(|| HarnessError::new("no stderr".into()))?;
         let log = self.dir.with_extension("log");
         let mut log = File::options().create(true).append(true).open(log)?;
         let (tell, ready) = sync_channel(1);
@@ -202,7 +202,7 @@ impl Node {
     }
 
     /// Sends SIGKILL and waits for the process.
-    pub(crate) fn kill(&self) -> Result<(), PeerError> {
+    pub(crate) fn kill(&self) -> Result<(), HarnessError> {
         if let Some(mut child) = self.child().take() {
             child.kill()?;
             child.wait()?;
@@ -212,7 +212,7 @@ impl Node {
     }
 
     /// Sends a signal by its name.
-    pub(crate) fn signal(&self, signal: &str) -> Result<(), PeerError> {
+    pub(crate) fn signal(&self, signal: &str) -> Result<(), HarnessError> {
         // The PID of an exited process may have been reused.
         if let Some(child) = &mut *self.child()
             && child.try_wait()?.is_none()
@@ -243,7 +243,7 @@ impl Node {
 
     /// Waits for the process to exit after SIGTERM. Returns a description if the exit was not
     /// clean.
-    pub(crate) fn wait(&self) -> Result<Option<String>, PeerError> {
+    pub(crate) fn wait(&self) -> Result<Option<String>, HarnessError> {
         let Some(mut child) = self.child().take() else {
             return Ok(None);
         };
@@ -261,7 +261,7 @@ impl Node {
     }
 
     /// Creates a grant for the witness server.
-    pub(crate) fn grant(&self, label: &str, policy: &str) -> Result<Holder, PeerError> {
+    pub(crate) fn grant(&self, label: &str, policy: &str) -> Result<GrantAccess, HarnessError> {
         self.grant_for(label, "witness", policy)
     }
 
@@ -271,20 +271,20 @@ impl Node {
         label: &str,
         server: &str,
         policy: &str,
-    ) -> Result<Holder, PeerError> {
+    ) -> Result<GrantAccess, HarnessError> {
         let create = ["grant", "create", label, "--server", server, "--policy"];
         let made = self.command(&[&create[..], &[policy, "--output", "json"]].concat())?;
         let made: Value = serde_json::from_str(&made).unwrap_or_default();
         let text = |key: &str| made.get(key).and_then(Value::as_str).unwrap_or_default();
         let token = text("token").to_owned();
-        Ok(Holder::new(label.to_owned(), text("endpoint"), token))
+        Ok(GrantAccess::new(label.to_owned(), text("endpoint"), token))
     }
 
     /// Runs `tollbook` on this node's data directory.
-    pub(crate) fn command(&self, words: &[&str]) -> Result<String, PeerError> {
+    pub(crate) fn command(&self, words: &[&str]) -> Result<String, HarnessError> {
         let done = Command::new("timeout")
             .arg(COMMAND_S)
-            .arg(self.program())
+            .arg(self.executable())
             .args(words)
             .arg("--dir")
             .arg(&self.dir)
@@ -295,7 +295,7 @@ impl Node {
         }
         let why = String::from_utf8_lossy(&done.stderr).trim().to_owned();
         let words = words.join(" ");
-        Err(PeerError::new(format!(
+        Err(HarnessError::new(format!(
             "{}: tollbook {words}: {why}",
             self.name
         )))

@@ -2,9 +2,9 @@
 
 /// A random number stream. Drawing from one stream does not affect the others.
 #[derive(Clone, Debug)]
-pub(crate) struct Seed(u64);
+pub(crate) struct RandomStream(u64);
 
-impl Seed {
+impl RandomStream {
     /// Derives stream number `stream` from a run's seed.
     pub(crate) fn stream(seed: u64, stream: u64) -> Self {
         let mut mixed = Self(seed ^ stream.wrapping_mul(0xD1B5_4A32_D192_ED03));

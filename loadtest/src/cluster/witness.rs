@@ -12,7 +12,7 @@ use super::{http, now_us};
 
 /// A call that arrived.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct ReceivedCall {
     pub(crate) number: u64,
     /// The arrival time by the machine's clock, which the nodes also use.
     pub(crate) at_us: u64,
@@ -21,14 +21,14 @@ pub(crate) struct Seen {
 /// The `X-Key*` header values that came with a call.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
-    pub(crate) call: Seen,
+    pub(crate) call: ReceivedCall,
     pub(crate) keys: Vec<String>,
 }
 
 /// The witness's observations.
 #[derive(Debug, Default)]
-struct Noted {
-    seen: Vec<Seen>,
+struct WitnessLog {
+    seen: Vec<ReceivedCall>,
     keys: Vec<Keys>,
     /// Each call's number and the exact text of its arguments. `None` until recording is enabled.
     arguments: Option<Vec<(u64, String)>>,
@@ -67,14 +67,14 @@ const REST: &str = concat!(
 /// The witness server, which runs until the process exits.
 pub(crate) struct Witness {
     pub(crate) url: String,
-    noted: Arc<Mutex<Noted>>,
+    noted: Arc<Mutex<WitnessLog>>,
 }
 
 impl Witness {
     pub(crate) fn start() -> std::io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let url = format!("http://{}/mcp", listener.local_addr()?);
-        let all = Arc::new(Mutex::new(Noted::default()));
+        let all = Arc::new(Mutex::new(WitnessLog::default()));
         let noted = Arc::clone(&all);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -87,7 +87,7 @@ impl Witness {
     }
 
     /// All calls so far, in the order of their arrival.
-    pub(crate) fn seen(&self) -> Vec<Seen> {
+    pub(crate) fn seen(&self) -> Vec<ReceivedCall> {
         self.noted.lock().seen.clone()
     }
 
@@ -107,7 +107,7 @@ impl Witness {
     }
 }
 
-fn serve(stream: TcpStream, noted: &Mutex<Noted>) -> std::io::Result<()> {
+fn serve(stream: TcpStream, noted: &Mutex<WitnessLog>) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream);
     loop {
@@ -123,7 +123,7 @@ fn serve(stream: TcpStream, noted: &Mutex<Noted>) -> std::io::Result<()> {
                 all.push((number, arguments.to_owned()));
             }
             let at_us = now_us();
-            let call = Seen { number, at_us };
+            let call = ReceivedCall { number, at_us };
             noted.seen.push(call);
             if !message.keys.is_empty() {
                 let keys = message.keys;

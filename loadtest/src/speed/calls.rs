@@ -5,24 +5,24 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::etcd::Etcd;
-use super::gates::Gates;
-use super::load::{End, Load, count};
+use super::gateways::Gateways;
+use super::load::{CallEnding, Load, count};
 use super::table::{Row, ratio};
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 const CALLERS: usize = 64;
 /// Rounds for each system. The median counts.
 const TURNS: usize = 5;
 
-pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
+pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     println!("\ncalls through a gate, puts to etcd's JSON gateway, {TURNS} turns of {seconds} s");
     let home = TempDir::with_prefix("tollbook-etcd-")?;
     let etcd = Etcd::start(home.path(), 1)?;
-    let gates = Gates::start(1)?;
+    let gateways = Gateways::start(1)?;
     let time = Duration::from_secs(seconds);
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..TURNS {
-        let calls = calls(&gates, time)? / seconds.max(1);
+        let calls = calls(&gateways, time)? / seconds.max(1);
         let puts = etcd.json_puts(CALLERS, time)?.len();
         let puts = u64::try_from(puts).unwrap_or(u64::MAX) / seconds.max(1);
         println!("  calls {calls}/s, puts {puts}/s");
@@ -45,18 +45,18 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
 }
 
 /// Runs the load for `time` and returns the number of calls served.
-fn calls(gates: &Gates, time: Duration) -> Result<u64, PeerError> {
+fn calls(gateways: &Gateways, time: Duration) -> Result<u64, HarnessError> {
     let load = Load {
         begin: Instant::now(),
-        addresses: &gates.addresses(),
-        holder: &gates.holder,
+        addresses: &gateways.addresses(),
+        holder: &gateways.holder,
         callers: CALLERS,
         every: None,
     };
     let samples = load.run_for(time);
-    let served = count(&samples, End::Served);
+    let served = count(&samples, CallEnding::Served);
     if served < samples.len() {
-        return Err(PeerError::new("a call was not served".into()));
+        return Err(HarnessError::new("a call was not served".into()));
     }
     Ok(u64::try_from(served).unwrap_or(u64::MAX))
 }

@@ -8,9 +8,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::etcd::Etcd;
-use super::gates::Gates;
+use super::gateways::Gateways;
 use super::table::{Row, millis, ratio, spread};
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// Rounds for each system. The median counts.
 const TURNS: usize = 5;
@@ -20,19 +20,19 @@ const CLIENTS: [usize; 2] = [64, 1024];
 pub(super) struct Members {
     children: Vec<(Child, ChildStdin, BufReader<ChildStdout>)>,
     /// The nodes' data directories.
-    pub(super) gates: Gates,
+    pub(super) gateways: Gateways,
 }
 
 impl Members {
-    pub(super) fn start(count: usize) -> Result<Self, PeerError> {
-        let gates = Gates::start(count)?;
-        for node in &gates.nodes {
+    pub(super) fn start(count: usize) -> Result<Self, HarnessError> {
+        let gateways = Gateways::start(count)?;
+        for node in &gateways.nodes {
             node.signal("-TERM")?;
         }
         let mut children = Vec::new();
-        for node in &gates.nodes {
+        for node in &gateways.nodes {
             if let Some(bad) = node.wait()? {
-                return Err(PeerError::new(bad));
+                return Err(HarnessError::new(bad));
             }
             let mut child = Command::new(std::env::current_exe()?)
                 .args(["member", "--dir"])
@@ -41,47 +41,47 @@ impl Members {
                 .stdout(Stdio::piped())
                 .spawn()?;
             let pipes = child.stdin.take().zip(child.stdout.take());
-            let (input, output) = pipes.ok_or_else(|| PeerError::new("no pipes".into()))?;
+            let (input, output) = pipes.ok_or_else(|| HarnessError::new("no pipes".into()))?;
             children.push((child, input, BufReader::new(output)));
         }
         for (_, _, output) in &mut children {
             // Wait for its `ready` line.
             read(output)?;
         }
-        Ok(Self { children, gates })
+        Ok(Self { children, gateways })
     }
 
     /// Sends a line to all members at once and returns their responses.
-    pub(super) fn ask(&mut self, line: &str) -> Result<Vec<Value>, PeerError> {
+    pub(super) fn ask(&mut self, line: &str) -> Result<Vec<Value>, HarnessError> {
         self.tell(line)?;
         self.answers()
     }
 
     /// Adds `rows` rows to the state.
-    pub(super) fn fill(&mut self, rows: u64) -> Result<(), PeerError> {
+    pub(super) fn fill(&mut self, rows: u64) -> Result<(), HarnessError> {
         let (_, input, output) = self
             .children
             .first_mut()
-            .ok_or_else(|| PeerError::new("no member".into()))?;
+            .ok_or_else(|| HarnessError::new("no member".into()))?;
         writeln!(input, "fill {rows}")?;
         read(output).map(drop)
     }
 
     /// Sends a line to all members. Read their responses before sending another.
-    pub(super) fn tell(&mut self, line: &str) -> Result<(), PeerError> {
+    pub(super) fn tell(&mut self, line: &str) -> Result<(), HarnessError> {
         for (_, input, _) in &mut self.children {
             writeln!(input, "{line}")?;
         }
         Ok(())
     }
 
-    pub(super) fn answers(&mut self) -> Result<Vec<Value>, PeerError> {
+    pub(super) fn answers(&mut self) -> Result<Vec<Value>, HarnessError> {
         let answers = self.children.iter_mut().map(|(_, _, output)| read(output));
         answers.collect()
     }
 
     /// Sends a line to one member at a time and returns their responses.
-    fn ask_in_turn(&mut self, line: &str) -> Result<Vec<Value>, PeerError> {
+    fn ask_in_turn(&mut self, line: &str) -> Result<Vec<Value>, HarnessError> {
         let answers = self.children.iter_mut().map(|(_, input, output)| {
             writeln!(input, "{line}")?;
             read(output)
@@ -90,10 +90,10 @@ impl Members {
     }
 }
 
-fn read(output: &mut BufReader<ChildStdout>) -> Result<Value, PeerError> {
+fn read(output: &mut BufReader<ChildStdout>) -> Result<Value, HarnessError> {
     let mut answer = String::new();
     output.read_line(&mut answer)?;
-    serde_json::from_str(&answer).map_err(|_| PeerError::new("a member ended early".into()))
+    serde_json::from_str(&answer).map_err(|_| HarnessError::new("a member ended early".into()))
 }
 
 impl Drop for Members {
@@ -126,7 +126,7 @@ impl Turn {
 }
 
 /// Compares one node with one etcd member, then three with three.
-pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
+pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     let mut rows = Vec::new();
     for count in [1, 3] {
         println!(
@@ -146,7 +146,7 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
 }
 
 /// Compares three nodes with three etcd members, at 64 clients.
-pub(super) fn three(seconds: u64) -> Result<Row, PeerError> {
+pub(super) fn three(seconds: u64) -> Result<Row, HarnessError> {
     let home = TempDir::with_prefix("tollbook-etcd-")?;
     let etcd = Etcd::start(home.path(), 3)?;
     let mut members = Members::start(3)?;
@@ -166,7 +166,7 @@ fn turns(
     etcd: &Etcd,
     clients: usize,
     seconds: u64,
-) -> Result<(Turn, Turn), PeerError> {
+) -> Result<(Turn, Turn), HarnessError> {
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..TURNS {
         ours.push(decisions(members, clients / count, seconds)?);
@@ -201,7 +201,7 @@ fn row(count: usize, clients: usize, ours: Turn, theirs: Turn) -> Row {
     )
 }
 
-fn decisions(members: &mut Members, clients: usize, seconds: u64) -> Result<Turn, PeerError> {
+fn decisions(members: &mut Members, clients: usize, seconds: u64) -> Result<Turn, HarnessError> {
     let answers = members.ask(&format!("{clients} {seconds}"))?;
     let all = |key: &str| {
         let figures = answers
@@ -216,7 +216,7 @@ fn decisions(members: &mut Members, clients: usize, seconds: u64) -> Result<Turn
     })
 }
 
-fn puts(etcd: &Etcd, clients: usize, seconds: u64) -> Result<Turn, PeerError> {
+fn puts(etcd: &Etcd, clients: usize, seconds: u64) -> Result<Turn, HarnessError> {
     let times = spread(etcd.puts(clients, Duration::from_secs(seconds))?);
     Ok(Turn {
         rate: times.len() / seconds.max(1),
@@ -232,7 +232,7 @@ fn median(mut turns: Vec<Turn>) -> Turn {
 
 /// At each of three nodes, compares one commit's latency with its lower bound: sync plus round
 /// trip.
-pub(super) fn light(seconds: u64) -> Result<Vec<Row>, PeerError> {
+pub(super) fn light(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     println!("\na decision at a time, 100 a second, at each of three nodes in turn");
     let mut members = Members::start(3)?;
     let mut rows = Vec::new();

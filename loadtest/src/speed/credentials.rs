@@ -11,17 +11,17 @@ use super::machine;
 use super::table::{Row, millis};
 use crate::cluster::http;
 use crate::cluster::nodes::{self, Node, Ports};
-use crate::peers::{PeerError, program};
+use crate::processes::{HarnessError, executable};
 
 const CREDENTIALS: usize = 10_000;
 /// The wait between starting a node and measuring its memory.
 const IDLE_FOR: Duration = Duration::from_secs(1);
 
-pub(super) fn run() -> Result<[Row; 2], PeerError> {
+pub(super) fn run() -> Result<[Row; 2], HarnessError> {
     println!("one node: starts without credentials, and with {CREDENTIALS}");
     let (home, [ports, ..]) = (TempDir::new()?, Ports::free()?);
     let peer = format!("127.0.0.1:{}", ports.peer);
-    let node = nodes::make(home.path(), 0, None, &ports, &program()?, &peer)?;
+    let node = nodes::make(home.path(), 0, None, &ports, &executable()?, &peer)?;
     node.serve_ready()?;
     let (empty_us, empty_kib) = starts(&node)?;
     fill(&node)?;
@@ -48,12 +48,12 @@ pub(super) fn run() -> Result<[Row; 2], PeerError> {
 }
 
 /// The medians of five starts: microseconds until ready, and resident memory in KiB.
-fn starts(node: &Node) -> Result<(u64, u64), PeerError> {
+fn starts(node: &Node) -> Result<(u64, u64), HarnessError> {
     let (mut times, mut sizes) = ([0; 5], [0; 5]);
     for (time, size) in times.iter_mut().zip(&mut sizes) {
         node.signal("-TERM")?;
         if let Some(trouble) = node.wait()? {
-            return Err(PeerError::new(trouble));
+            return Err(HarnessError::new(trouble));
         }
         let begin = Instant::now();
         node.serve_ready()?;
@@ -66,7 +66,7 @@ fn starts(node: &Node) -> Result<(u64, u64), PeerError> {
     Ok((times[2], sizes[2]))
 }
 
-fn fill(node: &Node) -> Result<(), PeerError> {
+fn fill(node: &Node) -> Result<(), HarnessError> {
     let token = std::fs::read_to_string(node.dir.join("admin.token"))?;
     let mut line = BufReader::new(TcpStream::connect(&node.admin)?);
     for number in 0..CREDENTIALS {
@@ -81,7 +81,7 @@ fn fill(node: &Node) -> Result<(), PeerError> {
         line.get_mut().write_all(request.as_bytes())?;
         let status = http::read(&mut line)?.first;
         if !status.contains(" 200 ") {
-            return Err(PeerError::new(format!(
+            return Err(HarnessError::new(format!(
                 "a credential was not set: {status}"
             )));
         }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tollbook_bench::chart::{self, Bar, LABELS};
 
 use super::table::{Row, millis};
-use crate::drive::{self, Figures, Target};
-use crate::peers::{Gate, PeerError, Upstream};
+use crate::drive::{self, LoadStats, Target};
+use crate::processes::{Gateway, HarnessError, Upstream};
 
 const CONNECTIONS: [usize; 6] = [1, 4, 16, 64, 256, 1024];
 /// Body sizes in bytes, with their labels.
@@ -57,30 +57,30 @@ impl Curve {
     }
 }
 
-pub(super) fn run(seconds: u64, figures: Option<&Path>) -> Result<Vec<Row>, PeerError> {
+pub(super) fn run(seconds: u64, figures: Option<&Path>) -> Result<Vec<Row>, HarnessError> {
     println!("\none gate: calls a second by connections, sizes and rules, {TURNS} turns of each");
     let upstream = Upstream::start()?;
-    let gate = Gate::start(&upstream)?;
+    let gateway = Gateway::start(&upstream)?;
     let time = Duration::from_secs(seconds.min(2));
     let mut connections = Curve::new("connections.svg", "Calls a second, by connections");
     for count in CONNECTIONS {
         let label = format!("{count} connections");
-        connections.add(label, measure(&gate.target(), count, time)?);
+        connections.add(label, measure(&gateway.target(), count, time)?);
     }
     let mut sizes = Curve::new("bodies.svg", "Calls a second, by bytes of a call");
     for (bytes, name) in SIZES {
-        let target = gate.target().with_body(bytes);
+        let target = gateway.target().with_body(bytes);
         sizes.add(format!("calls of {name}"), measure(&target, USUAL, time)?);
     }
     let mut rules = Curve::new("rules.svg", "Calls a second, by rules for the called tool");
     for count in RULES {
-        gate.apply(&policy(count))?;
+        gateway.apply(&policy(count))?;
         rules.add(
             format!("{count} rules"),
-            measure(&gate.target(), USUAL, time)?,
+            measure(&gateway.target(), USUAL, time)?,
         );
     }
-    gate.stop_and_verify(&upstream)?;
+    gateway.stop_and_verify(&upstream)?;
     let mut rows = Vec::new();
     for curve in [connections, sizes, rules] {
         if let Some(figures) = figures {
@@ -94,13 +94,18 @@ pub(super) fn run(seconds: u64, figures: Option<&Path>) -> Result<Vec<Row>, Peer
 }
 
 /// Returns calls per second and p50 latency in microseconds.
-fn measure(target: &Target, connections: usize, time: Duration) -> Result<(u64, u64), PeerError> {
+fn measure(
+    target: &Target,
+    connections: usize,
+    time: Duration,
+) -> Result<(u64, u64), HarnessError> {
     let mut turns = Vec::new();
     for _ in 0..TURNS {
-        let figures: Figures = drive::closed_loop(std::slice::from_ref(target), connections, time);
+        let figures: LoadStats =
+            drive::closed_loop(std::slice::from_ref(target), connections, time);
         if figures.errors > 0 {
             let why = format!("{} of {} calls failed", figures.errors, figures.calls);
-            return Err(PeerError::new(why));
+            return Err(HarnessError::new(why));
         }
         turns.push((figures.per_second(), figures.latency_us(0.5)));
     }

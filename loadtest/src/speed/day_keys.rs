@@ -9,16 +9,16 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use tollbook_control::dir::Dir;
-use tollbook_control::offline::local_store::{Alone, storage};
+use tollbook_control::offline::local_store::{OfflineCluster, storage};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantId, GrantPut, SealedDayKey, ServerId, TokenHash};
 
-use super::gates::Gates;
+use super::gateways::Gateways;
 use super::machine::field;
-use crate::cluster::client::{CallAnswer, Line};
+use crate::cluster::client::{CallAnswer, NodeConnection};
 use crate::cluster::nodes::{Node, scratch};
 use crate::cluster::now_us;
-use crate::peers::{PeerError, tollbook};
+use crate::processes::{HarnessError, tollbook};
 
 const STARTS_WITHIN: Duration = Duration::from_secs(10);
 const MEMORY_MB_MAX: u64 = 300;
@@ -35,12 +35,12 @@ pub(crate) struct DayKeys {
     days: u32,
 }
 
-pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, PeerError> {
-    let gates = Gates::start(1)?;
-    let node = gates
+pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
+    let gateways = Gateways::start(1)?;
+    let node = gateways
         .nodes
         .first()
-        .ok_or_else(|| PeerError::of("no node"))?;
+        .ok_or_else(|| HarnessError::of("no node"))?;
     node.kill()?;
     tokio::runtime::Runtime::new()?.block_on(fill(&node.dir, size))?;
     let begin = Instant::now();
@@ -48,7 +48,7 @@ pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, PeerError> {
     let started = begin.elapsed();
     println!("started in {started:.1?}, of at most {STARTS_WITHIN:?}");
 
-    let answer = Line::to(&node.data).call(4711, &gates.holder);
+    let answer = NodeConnection::to(&node.data).call(4711, &gateways.holder);
     let token = node.dir.with_file_name("auditor.token");
     scratch(
         &token,
@@ -72,7 +72,7 @@ pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, PeerError> {
         "--to=today",
         "--output=json",
     ])?;
-    let erased: Value = serde_json::from_str(&erased).map_err(PeerError::of)?;
+    let erased: Value = serde_json::from_str(&erased).map_err(HarnessError::of)?;
     let erased = erased
         .get("records")
         .and_then(Value::as_array)
@@ -100,28 +100,28 @@ pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, PeerError> {
     Ok(ExitCode::from(u8::from(!passes)))
 }
 
-fn peak_mb(node: &Node) -> Result<u64, PeerError> {
+fn peak_mb(node: &Node) -> Result<u64, HarnessError> {
     let pid = node
         .pid()
-        .ok_or_else(|| PeerError::of("the node has ended"))?;
+        .ok_or_else(|| HarnessError::of("the node has ended"))?;
     let peak = field(&format!("/proc/{pid}/status"), "VmHWM")?;
     let kib: u64 = peak
         .trim_end_matches(" kB")
         .parse()
-        .map_err(PeerError::of)?;
+        .map_err(HarnessError::of)?;
     Ok(kib * 1024 / 1_000_000)
 }
 
-async fn fill(root: &Path, size: &DayKeys) -> Result<(), PeerError> {
-    let dir = Dir::open(root).map_err(PeerError::of)?;
-    let config = dir.config().map_err(PeerError::of)?;
-    let store = storage(&dir).map_err(PeerError::of)?;
-    let alone = Alone::start(&dir, &config, store, |why| println!("{why}")).await;
-    let alone = alone.map_err(PeerError::of)?;
-    let today = u32::try_from(now_us() / DAY_US).map_err(PeerError::of)?;
+async fn fill(root: &Path, size: &DayKeys) -> Result<(), HarnessError> {
+    let dir = Dir::open(root).map_err(HarnessError::of)?;
+    let config = dir.config().map_err(HarnessError::of)?;
+    let store = storage(&dir).map_err(HarnessError::of)?;
+    let alone = OfflineCluster::start(&dir, &config, store, |why| println!("{why}")).await;
+    let alone = alone.map_err(HarnessError::of)?;
+    let today = u32::try_from(now_us() / DAY_US).map_err(HarnessError::of)?;
     for number in 0..size.grants {
         let label = format!("{number:012}");
-        let grant = GrantId(label.as_bytes().try_into().map_err(PeerError::of)?);
+        let grant = GrantId(label.as_bytes().try_into().map_err(HarnessError::of)?);
         let put = Command::GrantPut(GrantPut {
             actor: "loadtest".into(),
             grant,
@@ -144,9 +144,9 @@ async fn fill(root: &Path, size: &DayKeys) -> Result<(), PeerError> {
             keys,
             replaces: false,
         };
-        for result in alone.commit(&[put, keys]).await.map_err(PeerError::of)? {
+        for result in alone.commit(&[put, keys]).await.map_err(HarnessError::of)? {
             if !matches!(result, CommandResult::Put { .. }) {
-                return Err(PeerError::of(result));
+                return Err(HarnessError::of(result));
             }
         }
         if (number + 1) % 1000 == 0 {

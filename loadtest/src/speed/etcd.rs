@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::load::since;
 use crate::cluster::{CHECK_EVERY, http};
-use crate::peers::{PeerError, measured, unpacked};
+use crate::processes::{HarnessError, measured, unpacked};
 
 /// The size of a put's value, which is about that of a decision's record.
 pub(super) const VALUE_BYTES: usize = 500;
@@ -32,11 +32,11 @@ pub(super) struct Etcd {
 
 impl Etcd {
     /// Starts `count` members with their data under `home`.
-    pub(super) fn start(home: &Path, count: usize) -> Result<Self, PeerError> {
+    pub(super) fn start(home: &Path, count: usize) -> Result<Self, HarnessError> {
         let held: Vec<_> = (0..count * 2)
             .map(|_| TcpListener::bind("127.0.0.1:0"))
             .collect::<Result<_, _>>()?;
-        let at = |listener: &TcpListener| Ok::<_, PeerError>(listener.local_addr()?.to_string());
+        let at = |listener: &TcpListener| Ok::<_, HarnessError>(listener.local_addr()?.to_string());
         let ports: Vec<String> = held.iter().map(at).collect::<Result<_, _>>()?;
         // Held until all are chosen, so that none is chosen twice.
         drop(held);
@@ -47,12 +47,12 @@ impl Etcd {
             children: Vec::new(),
             addresses: clients.to_vec(),
         };
-        let missing = || PeerError::new("etcd is missing; run `make speed`".into());
-        let program = unpacked("etcd").ok_or_else(missing)?;
+        let missing = || HarnessError::new("etcd is missing; run `make speed`".into());
+        let executable = unpacked("etcd").ok_or_else(missing)?;
         for (member, (client, peer)) in clients.iter().zip(peers).enumerate() {
             let name = format!("etcd-{member}");
             let (client, peer) = (format!("http://{client}"), format!("http://{peer}"));
-            let child = measured(&program)
+            let child = measured(&executable)
                 .args(["--name", &name, "--data-dir"])
                 .arg(home.join(&name))
                 .args([
@@ -77,12 +77,12 @@ impl Etcd {
         Ok(etcd)
     }
 
-    fn ready(&self) -> Result<(), PeerError> {
+    fn ready(&self) -> Result<(), HarnessError> {
         let end = Instant::now() + READY_WITHIN;
         for address in &self.addresses {
             while !is_healthy(address) {
                 if Instant::now() > end {
-                    return Err(PeerError::new("etcd was not ready in time".into()));
+                    return Err(HarnessError::new("etcd was not ready in time".into()));
                 }
                 std::thread::sleep(CHECK_EVERY);
             }
@@ -92,7 +92,7 @@ impl Etcd {
 
     /// Sends puts over gRPC in a closed loop, from `clients` clients spread over the members.
     /// Returns each put's latency in microseconds.
-    pub(super) fn puts(&self, clients: usize, time: Duration) -> Result<Vec<u64>, PeerError> {
+    pub(super) fn puts(&self, clients: usize, time: Duration) -> Result<Vec<u64>, HarnessError> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
@@ -101,7 +101,11 @@ impl Etcd {
 
     /// Puts through the JSON gateway of the first member, from `callers` threads with a connection
     /// each. Gives how long each took, in microseconds.
-    pub(super) fn json_puts(&self, callers: usize, time: Duration) -> Result<Vec<u64>, PeerError> {
+    pub(super) fn json_puts(
+        &self,
+        callers: usize,
+        time: Duration,
+    ) -> Result<Vec<u64>, HarnessError> {
         let address = self.addresses.first().map_or("", String::as_str);
         std::thread::scope(|scope| {
             let callers: Vec<_> = (0..callers)
@@ -110,13 +114,13 @@ impl Etcd {
             let mut times = Vec::new();
             for caller in callers {
                 let ended = caller.join();
-                times.extend(ended.map_err(|_| PeerError::new("a caller failed".into()))??);
+                times.extend(ended.map_err(|_| HarnessError::new("a caller failed".into()))??);
             }
             Ok(times)
         })
     }
 
-    async fn put_all(&self, clients: usize, time: Duration) -> Result<Vec<u64>, PeerError> {
+    async fn put_all(&self, clients: usize, time: Duration) -> Result<Vec<u64>, HarnessError> {
         let mut connections = JoinSet::new();
         let mut senders = Vec::new();
         for address in self
@@ -127,8 +131,9 @@ impl Etcd {
         {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
-            let (sender, connection) =
-                h2::client::handshake(stream).await.map_err(PeerError::of)?;
+            let (sender, connection) = h2::client::handshake(stream)
+                .await
+                .map_err(HarnessError::of)?;
             connections.spawn(connection);
             senders.push((sender, format!("http://{address}/etcdserverpb.KV/Put")));
         }
@@ -144,12 +149,12 @@ impl Etcd {
                     put(&mut sender, &url, message.clone()).await?;
                     times.push(since(sent));
                 }
-                Ok::<_, PeerError>(times)
+                Ok::<_, HarnessError>(times)
             });
         }
         let mut times = Vec::new();
         while let Some(client) = under_way.join_next().await {
-            let client = client.map_err(PeerError::of)?;
+            let client = client.map_err(HarnessError::of)?;
             times.extend(client?);
         }
         Ok(times)
@@ -175,7 +180,7 @@ fn is_healthy(address: &str) -> bool {
     look().is_ok_and(|answer| answer.contains(r#""health":"true""#))
 }
 
-fn json_caller(address: &str, caller: usize, time: Duration) -> Result<Vec<u64>, PeerError> {
+fn json_caller(address: &str, caller: usize, time: Duration) -> Result<Vec<u64>, HarnessError> {
     let mut line = std::io::BufReader::new(std::net::TcpStream::connect(address)?);
     line.get_ref().set_nodelay(true)?;
     let key = Base64::encode_string(format!("decision-{caller:06}").as_bytes());
@@ -192,7 +197,7 @@ fn json_caller(address: &str, caller: usize, time: Duration) -> Result<Vec<u64>,
         line.get_mut().write_all(request.as_bytes())?;
         let status = http::read(&mut line)?.first;
         if !status.contains(" 200 ") {
-            return Err(PeerError::new(format!("etcd refused a put: {status}")));
+            return Err(HarnessError::new(format!("etcd refused a put: {status}")));
         }
         times.push(since(sent));
     }
@@ -220,28 +225,30 @@ fn message(client: usize) -> Bytes {
     framed.into()
 }
 
-async fn put(sender: &mut SendRequest<Bytes>, url: &str, body: Bytes) -> Result<(), PeerError> {
+async fn put(sender: &mut SendRequest<Bytes>, url: &str, body: Bytes) -> Result<(), HarnessError> {
     let request = Request::builder()
         .method(Method::POST)
         .uri(url)
         .header("content-type", "application/grpc")
         .header("te", "trailers")
         .body(())
-        .map_err(PeerError::of)?;
-    let mut ready = sender.clone().ready().await.map_err(PeerError::of)?;
-    let (response, mut stream) = ready.send_request(request, false).map_err(PeerError::of)?;
-    stream.send_data(body, true).map_err(PeerError::of)?;
-    let mut body = response.await.map_err(PeerError::of)?.into_body();
+        .map_err(HarnessError::of)?;
+    let mut ready = sender.clone().ready().await.map_err(HarnessError::of)?;
+    let (response, mut stream) = ready
+        .send_request(request, false)
+        .map_err(HarnessError::of)?;
+    stream.send_data(body, true).map_err(HarnessError::of)?;
+    let mut body = response.await.map_err(HarnessError::of)?.into_body();
     while let Some(data) = body.data().await {
-        let length = data.map_err(PeerError::of)?.len();
+        let length = data.map_err(HarnessError::of)?.len();
         body.flow_control()
             .release_capacity(length)
-            .map_err(PeerError::of)?;
+            .map_err(HarnessError::of)?;
     }
     let trailers = body
         .trailers()
         .await
-        .map_err(PeerError::of)?
+        .map_err(HarnessError::of)?
         .unwrap_or_default();
     if trailers
         .get("grpc-status")
@@ -249,6 +256,8 @@ async fn put(sender: &mut SendRequest<Bytes>, url: &str, body: Bytes) -> Result<
     {
         Ok(())
     } else {
-        Err(PeerError::new(format!("etcd refused a put: {trailers:?}")))
+        Err(HarnessError::new(format!(
+            "etcd refused a put: {trailers:?}"
+        )))
     }
 }

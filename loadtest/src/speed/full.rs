@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::gates::Gates;
-use super::load::{End, Load, count};
+use super::gateways::Gateways;
+use super::load::{CallEnding, Load, count};
 use super::machine::field;
 use super::table::{Row, quantiles, spread};
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// The total across all nodes.
 const CALLERS: usize = 96;
@@ -17,27 +17,27 @@ const MEMORY_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The allowed memory growth from the second to the last fifth of the run, in percent.
 const GROWTH_MAX: u64 = 10;
 
-pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
+pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     println!("\n{seconds} s of full load, {CALLERS} callers at three nodes");
-    let gates = Gates::start(3)?;
-    let before = term(&gates)?;
+    let gateways = Gateways::start(3)?;
+    let before = term(&gateways)?;
     let load = Load {
         begin: Instant::now(),
-        addresses: &gates.addresses(),
-        holder: &gates.holder,
+        addresses: &gateways.addresses(),
+        holder: &gateways.holder,
         callers: CALLERS,
         every: None,
     };
     let stop = AtomicBool::new(false);
     let (samples, held) = std::thread::scope(|scope| {
         let load = scope.spawn(|| load.run(&stop));
-        let held = watch_memory(&gates, seconds);
+        let held = watch_memory(&gateways, seconds);
         stop.store(true, Ordering::Relaxed);
         let samples = load.join().unwrap_or_default();
         held.map(|held| (samples, held))
     })?;
-    let elections = term(&gates)?.saturating_sub(before);
-    let served = count(&samples, End::Served);
+    let elections = term(&gateways)?.saturating_sub(before);
+    let served = count(&samples, CallEnding::Served);
     let rate = u64::try_from(served).unwrap_or(u64::MAX) / seconds.max(1);
     let early = held.len() / 5;
     let (early, late) = (
@@ -70,14 +70,14 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, PeerError> {
 }
 
 /// Samples the largest node's resident memory every second, in KiB.
-fn watch_memory(gates: &Gates, seconds: u64) -> Result<Vec<u64>, PeerError> {
+fn watch_memory(gateways: &Gateways, seconds: u64) -> Result<Vec<u64>, HarnessError> {
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut held = Vec::new();
     while Instant::now() < end {
         std::thread::sleep(MEMORY_CHECK_EVERY);
         let mut largest = 0;
-        for node in &gates.nodes {
-            let ended = || PeerError::new(format!("{} does not run", node.name));
+        for node in &gateways.nodes {
+            let ended = || HarnessError::new(format!("{} does not run", node.name));
             let pid = node.pid().ok_or_else(ended)?;
             let resident = field(&format!("/proc/{pid}/status"), "VmRSS")?;
             let kib = resident.split(' ').next().and_then(|kib| kib.parse().ok());
@@ -88,13 +88,13 @@ fn watch_memory(gates: &Gates, seconds: u64) -> Result<Vec<u64>, PeerError> {
     Ok(held)
 }
 
-fn term(gates: &Gates) -> Result<u64, PeerError> {
-    let node = gates.nodes.first();
-    let node = node.ok_or_else(|| PeerError::new("no node".into()))?;
+fn term(gateways: &Gateways) -> Result<u64, HarnessError> {
+    let node = gateways.nodes.first();
+    let node = node.ok_or_else(|| HarnessError::new("no node".into()))?;
     let status = node.command(&["cluster", "status", "--output", "json"])?;
     let status: Value = serde_json::from_str(&status).unwrap_or_default();
     let term = status.get("term").and_then(Value::as_u64);
-    term.ok_or_else(|| PeerError::new("a status without a term".into()))
+    term.ok_or_else(|| HarnessError::new("a status without a term".into()))
 }
 
 fn median(held: Option<&[u64]>) -> u64 {

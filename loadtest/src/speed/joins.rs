@@ -14,12 +14,12 @@ use tollbook_state::command::{Command, DayKey, GrantId, Micros, Window};
 use tollbook_state::{Account, CommandResult, Counter, CounterKey};
 
 use super::commits::Members;
-use super::gates::GRANT;
+use super::gateways::GRANT;
 use super::load::since;
 use super::member::{at, decide, intent};
 use super::table::{Row, millis, print, ratio, spread};
 use crate::cluster::CHECK_EVERY;
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// A node joins three that have a large state and are called
 #[derive(Args)]
@@ -46,7 +46,7 @@ const COUNTERS: u64 = 256;
 const FAR: u64 = 4_102_444_800_000_000;
 
 /// Runs the benchmark. Fails if a target was missed.
-pub(crate) fn run(join: &Join) -> Result<ExitCode, PeerError> {
+pub(crate) fn run(join: &Join) -> Result<ExitCode, HarnessError> {
     super::machine::print()?;
     let mut members = Members::start(3)?;
     let begin = Instant::now();
@@ -56,13 +56,13 @@ pub(crate) fn run(join: &Join) -> Result<ExitCode, PeerError> {
     let each = join.rate / 3;
     let before = members.ask(&format!("steady {each} {}", join.seconds))?;
     members.tell(&format!("steady {each} {}", join.within))?;
-    let newcomer = members.gates.newcomer()?;
+    let newcomer = members.gateways.newcomer()?;
     let begin = Instant::now();
     let ready = newcomer.serve_ready().and_then(|()| {
         let end = begin + Duration::from_secs(join.within);
         while Instant::now() < end {
             // Promotion is rejected until the new member has caught up.
-            let first = members.gates.nodes.first();
+            let first = members.gateways.nodes.first();
             let promote = ["cluster", "promote", &newcomer.name];
             drop(first.map(|first| first.command(&promote)));
             if newcomer.unready().contains("\"ready\":true") {
@@ -70,7 +70,7 @@ pub(crate) fn run(join: &Join) -> Result<ExitCode, PeerError> {
             }
             std::thread::sleep(CHECK_EVERY);
         }
-        Err(PeerError::new(newcomer.unready()))
+        Err(HarnessError::new(newcomer.unready()))
     });
     let took = begin.elapsed();
     let during = members.answers()?;
@@ -116,11 +116,11 @@ pub(crate) fn run(join: &Join) -> Result<ExitCode, PeerError> {
 }
 
 /// Half of the rows are counters, half are day keys.
-pub(super) async fn fill(node: &Arc<Node>, rows: u64) -> Result<String, PeerError> {
+pub(super) async fn fill(node: &Arc<Node>, rows: u64) -> Result<String, HarnessError> {
     let grant = node
         .cluster
         .read(|state| state.grant_by_label(GRANT).map(|grant| grant.id));
-    let grant = grant.ok_or_else(|| PeerError::new("the node knows no such grant".into()))?;
+    let grant = grant.ok_or_else(|| HarnessError::new("the node knows no such grant".into()))?;
     let counters = (0..rows / 2 / COUNTERS).map(|part| counters(grant, part));
     let keys = (0..rows / 2).map(|day| Command::DayKeyPut {
         grant,
@@ -132,26 +132,28 @@ pub(super) async fn fill(node: &Arc<Node>, rows: u64) -> Result<String, PeerErro
         if under_way.len() >= AT_ONCE
             && let Some(done) = under_way.join_next().await
         {
-            taken(done.map_err(PeerError::of)?)?;
+            taken(done.map_err(HarnessError::of)?)?;
         }
         let node = Arc::clone(node);
         under_way.spawn(async move { node.cluster.commit(&command).await });
     }
     while let Some(done) = under_way.join_next().await {
-        taken(done.map_err(PeerError::of)?)?;
+        taken(done.map_err(HarnessError::of)?)?;
     }
     Ok(json!({ "rows": rows }).to_string())
 }
 
-fn taken(result: Result<CommandResult, impl std::fmt::Display>) -> Result<(), PeerError> {
-    let result = result.map_err(PeerError::of)?;
+fn taken(result: Result<CommandResult, impl std::fmt::Display>) -> Result<(), HarnessError> {
+    let result = result.map_err(HarnessError::of)?;
     if matches!(
         result,
         CommandResult::Put { .. } | CommandResult::Recorded { .. }
     ) {
         Ok(())
     } else {
-        Err(PeerError::new(format!("a row was not taken: {result:?}")))
+        Err(HarnessError::new(format!(
+            "a row was not taken: {result:?}"
+        )))
     }
 }
 
@@ -174,7 +176,11 @@ fn counters(grant: GrantId, part: u64) -> Command {
 }
 
 /// Runs an open loop: starts `rate` calls per second, regardless of earlier calls.
-pub(super) async fn steady(node: &Arc<Node>, rate: u64, seconds: u64) -> Result<String, PeerError> {
+pub(super) async fn steady(
+    node: &Arc<Node>,
+    rate: u64,
+    seconds: u64,
+) -> Result<String, HarnessError> {
     let template = Arc::new(intent(node)?);
     let mut under_way = JoinSet::new();
     let mut due = tokio::time::interval(Duration::from_micros(1_000_000 / rate.max(1)));
@@ -188,7 +194,7 @@ pub(super) async fn steady(node: &Arc<Node>, rate: u64, seconds: u64) -> Result<
     }
     let (mut times, mut failed) = (spread([]), 0);
     while let Some(call) = under_way.join_next().await {
-        match call.map_err(PeerError::of)? {
+        match call.map_err(HarnessError::of)? {
             Ok(took) => times.saturating_record(took),
             Err(_) => failed += 1,
         }

@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::gates::Gates;
-use super::load::{End, Load, Sample, count, since};
+use super::gateways::Gateways;
+use super::load::{CallEnding, Load, Sample, count, since};
 use super::table::{Row, millis, quantiles, spread};
 use crate::cluster::CHECK_EVERY;
-use crate::cluster::seed::Seed;
-use crate::peers::PeerError;
+use crate::cluster::seed::RandomStream;
+use crate::processes::HarnessError;
 
 /// The interval between calls at one node.
 const CALL_EVERY: Duration = Duration::from_millis(5);
@@ -27,20 +27,20 @@ struct Killed {
     unknown: usize,
 }
 
-pub(super) fn run(kills: usize) -> Result<Vec<Row>, PeerError> {
+pub(super) fn run(kills: usize) -> Result<Vec<Row>, HarnessError> {
     println!("\n{kills} kills of the leader, 200 calls a second at each of the others");
-    let gates = Gates::start(3)?;
+    let gateways = Gateways::start(3)?;
     // Randomizes where in the heartbeat interval the kill happens.
-    let mut seed = Seed::stream(1, 1);
+    let mut seed = RandomStream::stream(1, 1);
     let mut times = Vec::new();
     let (mut refused, mut unknown) = (0, 0);
     for _ in 0..kills {
-        let leader = gates.leader()?;
+        let leader = gateways.leader()?;
         let calm = Duration::from_millis(seed.between(300, 500));
-        let killed = kill(&gates, leader, calm)?;
+        let killed = kill(&gateways, leader, calm)?;
         println!(
             "  {}: {} until calls succeed, {} refused, {} unknown",
-            gates.nodes.get(leader).map_or("", |node| &node.name),
+            gateways.nodes.get(leader).map_or("", |node| &node.name),
             millis(killed.back_us),
             killed.refused,
             killed.unknown
@@ -65,18 +65,18 @@ pub(super) fn run(kills: usize) -> Result<Vec<Row>, PeerError> {
     ])
 }
 
-fn kill(gates: &Gates, leader: usize, calm: Duration) -> Result<Killed, PeerError> {
+fn kill(gateways: &Gateways, leader: usize, calm: Duration) -> Result<Killed, HarnessError> {
     let begin = Instant::now();
     let stop = AtomicBool::new(false);
-    let others: Vec<[&str; 1]> = gates
+    let others: Vec<[&str; 1]> = gateways
         .addresses()
         .into_iter()
         .enumerate()
         .filter(|(at, _)| *at != leader)
         .map(|(_, address)| [address])
         .collect();
-    let node = gates.nodes.get(leader);
-    let node = node.ok_or_else(|| PeerError::new("no such node".into()))?;
+    let node = gateways.nodes.get(leader);
+    let node = node.ok_or_else(|| HarnessError::new("no such node".into()))?;
     let (killed_us, dead_us, samples) = std::thread::scope(|scope| {
         let loads: Vec<_> = others
             .iter()
@@ -86,7 +86,7 @@ fn kill(gates: &Gates, leader: usize, calm: Duration) -> Result<Killed, PeerErro
                     let load = Load {
                         begin,
                         addresses: address,
-                        holder: &gates.holder,
+                        holder: &gateways.holder,
                         callers: CALLERS,
                         every: Some(CALL_EVERY),
                     };
@@ -106,13 +106,13 @@ fn kill(gates: &Gates, leader: usize, calm: Duration) -> Result<Killed, PeerErro
     })?;
     node.serve()?
         .recv_timeout(READY_WITHIN)
-        .map_err(|_| PeerError::new("a killed node did not come back".into()))?;
+        .map_err(|_| HarnessError::new("a killed node did not come back".into()))?;
     // Let the peers hear from the restarted node before the next leader is killed.
     std::thread::sleep(CHECK_EVERY);
     let back = |samples: &Vec<Sample>| {
         let served = samples
             .iter()
-            .filter(|sample| sample.end == End::Served && sample.due_us >= dead_us);
+            .filter(|sample| sample.end == CallEnding::Served && sample.due_us >= dead_us);
         let ended = served.map(|sample| sample.due_us + sample.took_us);
         ended.min().map(|first| first.saturating_sub(killed_us))
     };
@@ -122,7 +122,7 @@ fn kill(gates: &Gates, leader: usize, calm: Duration) -> Result<Killed, PeerErro
     Ok(Killed {
         // No recovery within the watched time: report the maximum.
         back_us: back_us.unwrap_or(u64::MAX),
-        refused: count(&all, End::Refused),
-        unknown: count(&all, End::Unknown),
+        refused: count(&all, CallEnding::Refused),
+        unknown: count(&all, CallEnding::Unknown),
     })
 }

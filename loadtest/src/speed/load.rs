@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::cluster::client::{CallAnswer, Holder, Line};
+use crate::cluster::client::{CallAnswer, GrantAccess, NodeConnection};
 
 /// The timeout of a call, including retries.
 const CALL_ENDED_WITHIN: Duration = Duration::from_secs(30);
@@ -16,7 +16,7 @@ static CALLS: AtomicU64 = AtomicU64::new(0);
 
 /// How a call ended for its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum CallEnding {
     /// Denied, or rejected until the timeout. Certainly not executed.
     Refused,
     /// The server's response arrived.
@@ -31,7 +31,7 @@ pub(super) struct Sample {
     pub(super) due_us: u64,
     /// The time from when the call was due until its result was known.
     pub(super) took_us: u64,
-    pub(super) end: End,
+    pub(super) end: CallEnding,
 }
 
 /// The parameters of a load.
@@ -39,7 +39,7 @@ pub(super) struct Load<'a> {
     pub(super) begin: Instant,
     /// Each caller prefers one of these addresses, and fails over to the next.
     pub(super) addresses: &'a [&'a str],
-    pub(super) holder: &'a Holder,
+    pub(super) holder: &'a GrantAccess,
     /// The maximum number of in-flight calls.
     pub(super) callers: usize,
     /// The interval between calls. `None` means a closed loop: each caller calls again at once.
@@ -85,7 +85,11 @@ impl Load<'_> {
     }
 
     fn caller(&self, at: usize, first: u64, turns: &AtomicU64, stop: &AtomicBool) -> Vec<Sample> {
-        let mut lines: Vec<_> = self.addresses.iter().map(|at| Line::to(at)).collect();
+        let mut lines: Vec<_> = self
+            .addresses
+            .iter()
+            .map(|at| NodeConnection::to(at))
+            .collect();
         let own = at % lines.len().max(1);
         lines.rotate_left(own);
         let mut samples = Vec::new();
@@ -115,7 +119,7 @@ impl Load<'_> {
     }
 
     /// Makes one call, retrying when that is safe.
-    fn call(&self, lines: &mut [Line]) -> End {
+    fn call(&self, lines: &mut [NodeConnection]) -> CallEnding {
         let end = Instant::now() + CALL_ENDED_WITHIN;
         while Instant::now() < end {
             for line in &mut *lines {
@@ -123,21 +127,21 @@ impl Load<'_> {
                     continue;
                 }
                 match line.call(number(), self.holder) {
-                    CallAnswer::Done => return End::Served,
-                    CallAnswer::Nothing | CallAnswer::Unsettled => return End::Unknown,
+                    CallAnswer::Done => return CallEnding::Served,
+                    CallAnswer::Nothing | CallAnswer::Unsettled => return CallEnding::Unknown,
                     // Both mean that the call was not executed. 408: the node had just closed the
                     // connection.
                     CallAnswer::Refused(408 | 503) => {}
-                    CallAnswer::Denied | CallAnswer::Refused(_) => return End::Refused,
+                    CallAnswer::Denied | CallAnswer::Refused(_) => return CallEnding::Refused,
                 }
             }
             std::thread::sleep(NODES_RETRY_PAUSE);
         }
-        End::Refused
+        CallEnding::Refused
     }
 }
 
 /// Counts the samples that ended with `end`.
-pub(super) fn count(samples: &[Sample], end: End) -> usize {
+pub(super) fn count(samples: &[Sample], end: CallEnding) -> usize {
     samples.iter().filter(|sample| sample.end == end).count()
 }

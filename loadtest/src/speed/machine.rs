@@ -5,7 +5,7 @@ use std::io::Write;
 use std::time::Instant;
 
 use super::table::{quantiles, spread};
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// The number of syncs to time.
 const SYNCS: usize = 500;
@@ -13,7 +13,7 @@ const SYNCS: usize = 500;
 const BYTES: usize = 1024;
 
 /// Prints the cores, CPU model, memory, load average and disk sync latency.
-pub(super) fn print() -> Result<(), PeerError> {
+pub(super) fn print() -> Result<(), HarnessError> {
     let cores = std::thread::available_parallelism()?;
     let model = field("/proc/cpuinfo", "model name")?;
     let memory = field("/proc/meminfo", "MemTotal")?;
@@ -28,7 +28,7 @@ pub(super) fn print() -> Result<(), PeerError> {
 }
 
 /// How long an append and its sync take, in microseconds, on the disk that the nodes use.
-pub(super) fn syncs() -> Result<Vec<u64>, PeerError> {
+pub(super) fn syncs() -> Result<Vec<u64>, HarnessError> {
     let dir = tempfile::tempdir()?;
     let mut file = File::create(dir.path().join("syncs"))?;
     let mut times = Vec::with_capacity(SYNCS);
@@ -42,7 +42,7 @@ pub(super) fn syncs() -> Result<Vec<u64>, PeerError> {
 }
 
 /// The value of the first line of a file in `/proc` that begins with `name`.
-pub(super) fn field(file: &str, name: &str) -> Result<String, PeerError> {
+pub(super) fn field(file: &str, name: &str) -> Result<String, HarnessError> {
     let text = std::fs::read_to_string(file)?;
     let line = text.lines().find(|line| line.starts_with(name));
     let value = line.and_then(|line| line.split_once(':'));
@@ -50,10 +50,10 @@ pub(super) fn field(file: &str, name: &str) -> Result<String, PeerError> {
 }
 
 /// A process's resident memory.
-pub(super) fn resident_kib(pid: u32) -> Result<u64, PeerError> {
+pub(super) fn resident_kib(pid: u32) -> Result<u64, HarnessError> {
     let resident = field(&format!("/proc/{pid}/status"), "VmRSS")?;
     resident
         .trim_end_matches(" kB")
         .parse()
-        .map_err(PeerError::of)
+        .map_err(HarnessError::of)
 }

@@ -15,17 +15,17 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use tollbook_control::dir::Dir;
-use tollbook_control::node::{Node, Running, StartOptions};
+use tollbook_control::node::{Node, ServingNode, StartOptions};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{
     CallId, Charge, Command, Decision, Element, Intent, Outcome, Status,
 };
 
-use super::gates::GRANT;
+use super::gateways::GRANT;
 use super::joins;
 use super::load::since;
 use super::table::spread;
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// The interval between decisions at light load.
 const LIGHT_EVERY: Duration = Duration::from_millis(10);
@@ -35,16 +35,16 @@ const SYNCED_BYTES: usize = 1024;
 const UNKNOWN_QUESTION: &[u8] = &[0xff];
 
 /// Runs the node in `dir` until stdin is closed.
-pub(crate) fn serve(dir: &Path) -> Result<(), PeerError> {
+pub(crate) fn serve(dir: &Path) -> Result<(), HarnessError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let dir = Dir::open(dir).map_err(PeerError::of)?;
-        let config = dir.config().map_err(PeerError::of)?;
-        let running = Running::start(dir, config, StartOptions::default())
+        let dir = Dir::open(dir).map_err(HarnessError::of)?;
+        let config = dir.config().map_err(HarnessError::of)?;
+        let running = ServingNode::start(dir, config, StartOptions::default())
             .await
-            .map_err(PeerError::of)?;
+            .map_err(HarnessError::of)?;
         println!("{}", json!("ready"));
         let mut lines = BufReader::new(stdin()).lines();
         while let Some(line) = lines.next_line().await? {
@@ -57,7 +57,7 @@ pub(crate) fn serve(dir: &Path) -> Result<(), PeerError> {
                 }
                 (_, [clients, seconds]) => commits(&running.node, *clients, *seconds).await?,
                 (_, [seconds]) => light(&running.node, *seconds).await?,
-                _ => return Err(PeerError::new(format!("what is `{line}`?"))),
+                _ => return Err(HarnessError::new(format!("what is `{line}`?"))),
             };
             println!("{answer}");
         }
@@ -67,7 +67,7 @@ pub(crate) fn serve(dir: &Path) -> Result<(), PeerError> {
 }
 
 /// Runs `clients` closed loops. Each starts a decision once its previous outcome is committed.
-async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String, PeerError> {
+async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String, HarnessError> {
     let template = Arc::new(intent(node)?);
     let (begin, time) = (Instant::now(), Duration::from_secs(seconds));
     let mut under_way = JoinSet::new();
@@ -78,12 +78,12 @@ async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String,
             while begin.elapsed() < time {
                 times.push(decide(&node, &template).await?);
             }
-            Ok::<_, PeerError>(times)
+            Ok::<_, HarnessError>(times)
         });
     }
     let mut times = spread([]);
     while let Some(client) = under_way.join_next().await {
-        for took in client.map_err(PeerError::of)?? {
+        for took in client.map_err(HarnessError::of)?? {
             times.saturating_record(took);
         }
     }
@@ -95,7 +95,7 @@ async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String,
 
 /// Commits one decision at a time. With each, also times the unavoidable parts: a sync, and a round
 /// trip to another member.
-async fn light(node: &Arc<Node>, seconds: u64) -> Result<String, PeerError> {
+async fn light(node: &Arc<Node>, seconds: u64) -> Result<String, HarnessError> {
     let template = intent(node)?;
     let me = node.cluster.status();
     let peer = me.members.keys().copied().find(|member| *member != me.node);
@@ -112,7 +112,7 @@ async fn light(node: &Arc<Node>, seconds: u64) -> Result<String, PeerError> {
             let trip = Instant::now();
             let question = Bytes::from_static(UNKNOWN_QUESTION);
             let asked = node.cluster.ask(peer, question, Duration::from_secs(1));
-            asked.await.map_err(PeerError::of)?;
+            asked.await.map_err(HarnessError::of)?;
             trips.saturating_record(since(trip));
         }
         commits.saturating_record(decide(node, &template).await?);
@@ -125,7 +125,7 @@ async fn light(node: &Arc<Node>, seconds: u64) -> Result<String, PeerError> {
 }
 
 /// Commits an intent, then its outcome. Returns the intent's latency in microseconds.
-pub(super) async fn decide(node: &Node, template: &Intent) -> Result<u64, PeerError> {
+pub(super) async fn decide(node: &Node, template: &Intent) -> Result<u64, HarnessError> {
     let call = CallId(Uuid::now_v7().into_bytes());
     let mut intent = template.clone();
     for element in &mut intent.elements {
@@ -134,8 +134,8 @@ pub(super) async fn decide(node: &Node, template: &Intent) -> Result<u64, PeerEr
     let begin = Instant::now();
     let result = node.cluster.commit(&Command::Intent(intent)).await;
     let took = since(begin);
-    let CommandResult::Admitted(_) = result.map_err(PeerError::of)? else {
-        return Err(PeerError::new("an intent was not admitted".into()));
+    let CommandResult::Admitted(_) = result.map_err(HarnessError::of)? else {
+        return Err(HarnessError::new("an intent was not admitted".into()));
     };
     let outcome = Outcome {
         call,
@@ -146,14 +146,14 @@ pub(super) async fn decide(node: &Node, template: &Intent) -> Result<u64, PeerEr
         result_commitment: None,
     };
     let result = node.cluster.commit(&Command::Outcome(outcome)).await;
-    let CommandResult::Recorded { .. } = result.map_err(PeerError::of)? else {
-        return Err(PeerError::new("an outcome was not recorded".into()));
+    let CommandResult::Recorded { .. } = result.map_err(HarnessError::of)? else {
+        return Err(HarnessError::new("an outcome was not recorded".into()));
     };
     Ok(took)
 }
 
 /// The intent that the gateway would commit for a call under the grant.
-pub(super) fn intent(node: &Node) -> Result<Intent, PeerError> {
+pub(super) fn intent(node: &Node) -> Result<Intent, HarnessError> {
     let made = node.cluster.read(|state| {
         let grant = state.grant_by_label(GRANT)?;
         Some(Intent {
@@ -183,12 +183,12 @@ pub(super) fn intent(node: &Node) -> Result<Intent, PeerError> {
             }],
         })
     });
-    made.ok_or_else(|| PeerError::new("the node knows no such grant".into()))
+    made.ok_or_else(|| HarnessError::new("the node knows no such grant".into()))
 }
 
 /// Syncs all files at once and returns the time until a majority is done. This models members that
 /// share a disk.
-async fn majority_synced(files: &[Arc<File>]) -> Result<u64, PeerError> {
+async fn majority_synced(files: &[Arc<File>]) -> Result<u64, HarnessError> {
     let begin = Instant::now();
     let mut under_way = JoinSet::new();
     for file in files {
@@ -196,12 +196,12 @@ async fn majority_synced(files: &[Arc<File>]) -> Result<u64, PeerError> {
         under_way.spawn_blocking(move || {
             (&*file).write_all(&[7; SYNCED_BYTES])?;
             file.sync_data()?;
-            Ok::<_, PeerError>(since(begin))
+            Ok::<_, HarnessError>(since(begin))
         });
     }
     let mut synced = Vec::new();
     while let Some(file) = under_way.join_next().await {
-        synced.push(file.map_err(PeerError::of)??);
+        synced.push(file.map_err(HarnessError::of)??);
     }
     synced.sort_unstable();
     Ok(synced.get(files.len() / 2).copied().unwrap_or_default())

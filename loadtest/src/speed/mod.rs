@@ -14,14 +14,14 @@ mod curves;
 mod day_keys;
 mod etcd;
 mod full;
-mod gates;
+mod gateways;
 mod joins;
 mod kills;
 mod load;
 mod machine;
 mod member;
 mod registrations;
-mod rehearsal;
+mod replay;
 mod restarts;
 mod revokes;
 mod sizes;
@@ -41,7 +41,7 @@ pub(crate) use self::member::serve as serve_member;
 
 use self::table::Row;
 pub(crate) use self::targets::{Targets, run as targets};
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// Three nodes under load: times without a leader, restarts, revocations, against etcd
 #[derive(Args)]
@@ -95,7 +95,7 @@ enum Part {
 }
 
 /// Runs the selected parts. Fails if a target was missed.
-pub(crate) fn run(speed: &Speed) -> Result<ExitCode, PeerError> {
+pub(crate) fn run(speed: &Speed) -> Result<ExitCode, HarnessError> {
     machine::print()?;
     let parts = if speed.parts.is_empty() {
         Part::value_variants()

@@ -13,7 +13,7 @@ use super::table::{Row, millis, ratio};
 use super::targets::median;
 use crate::cluster::{http, nodes};
 use crate::drive;
-use crate::peers::{Gate, PeerError, Upstream, program};
+use crate::processes::{Gateway, HarnessError, Upstream, executable};
 
 const REGISTRATIONS: u32 = 100_000;
 const TURNS: u32 = 10;
@@ -23,41 +23,41 @@ const CALL_EVERY: Duration = Duration::from_millis(1);
 /// Time for the node to sign the records of the setup.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
-pub(super) fn run() -> Result<[Row; 2], PeerError> {
+pub(super) fn run() -> Result<[Row; 2], HarnessError> {
     println!("one node: {REGISTRATIONS} registrations alone, and as many beside calls");
     let upstream = Upstream::start()?;
-    let people = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+    let sso = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
     let settings = [
-        ("TOLLBOOK_PEOPLE_LISTEN", &*people),
+        ("TOLLBOOK_PEOPLE_LISTEN", &*sso),
         ("TOLLBOOK_PEOPLE_REQUESTS_PER_SECOND", "100000"),
     ];
     let home = TempDir::new()?;
     let file = home.path().join("sign-in.json");
-    let gate = Gate::start_with(home, &program()?, &upstream, &settings)?;
+    let gateway = Gateway::start_with(home, &executable()?, &upstream, &settings)?;
     let provider = json!({
         "issuer": provider()?, "client_id": "gate", "owner": "email", "networks": ["127.0.0.0/8"],
     });
     let rules = json!({ "version": "1", "provider": provider, "grants": [] });
     nodes::scratch(&file, &rules.to_string())?;
-    gate.command(&["sign-in", "apply", &file.to_string_lossy()])?;
+    gateway.command(&["sign-in", "apply", &file.to_string_lossy()])?;
     std::thread::sleep(SETTLED_AFTER);
-    let rows = [growth(&gate, &people)?, delay(&gate, &people)?];
-    gate.stop_and_verify(&upstream)?;
+    let rows = [growth(&gateway, &sso)?, delay(&gateway, &sso)?];
+    gateway.stop_and_verify(&upstream)?;
     Ok(rows)
 }
 
-fn growth(gate: &Gate, people: &str) -> Result<Row, PeerError> {
+fn growth(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
     let entries = || {
-        let status = gate.command(&["cluster", "status", "--output", "json"])?;
-        let status: Value = status.parse().map_err(PeerError::of)?;
+        let status = gateway.command(&["cluster", "status", "--output", "json"])?;
+        let status: Value = status.parse().map_err(HarnessError::of)?;
         let applied = status.pointer("/nodes/0/applied").and_then(Value::as_u64);
-        applied.ok_or_else(|| PeerError::new(format!("no count of entries in {status}")))
+        applied.ok_or_else(|| HarnessError::new(format!("no count of entries in {status}")))
     };
-    let (before, kib) = (entries()?, machine::resident_kib(gate.pid())?);
-    register(people, REGISTRATIONS, Duration::ZERO)?;
+    let (before, kib) = (entries()?, machine::resident_kib(gateway.pid())?);
+    register(sso, REGISTRATIONS, Duration::ZERO)?;
     let (more, kib) = (
         entries()? - before,
-        machine::resident_kib(gate.pid())?.saturating_sub(kib),
+        machine::resident_kib(gateway.pid())?.saturating_sub(kib),
     );
     Ok(Row::aimed(
         "100,000 registrations of clients: what grows",
@@ -67,15 +67,15 @@ fn growth(gate: &Gate, people: &str) -> Result<Row, PeerError> {
     ))
 }
 
-fn delay(gate: &Gate, people: &str) -> Result<Row, PeerError> {
-    let (count, target) = (REGISTRATIONS / TURNS, gate.target());
+fn delay(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
+    let (count, target) = (REGISTRATIONS / TURNS, gateway.target());
     let p99 = || drive::paced(&target, (16, CALL_EVERY), REGISTER_EVERY * count).latency_us(0.99);
     let (mut quiet, mut beside) = (Vec::new(), Vec::new());
     for _ in 0..TURNS {
         quiet.push(p99());
         std::thread::scope(|scope| {
             scope.spawn(|| beside.push(p99()));
-            register(people, count, REGISTER_EVERY)
+            register(sso, count, REGISTER_EVERY)
         })?;
     }
     let (quiet, beside) = (median(quiet), median(beside));
@@ -93,19 +93,19 @@ fn delay(gate: &Gate, people: &str) -> Result<Row, PeerError> {
 }
 
 /// Registers `count` clients, one at each interval `every`. Fails if any is rejected.
-fn register(people: &str, count: u32, every: Duration) -> Result<(), PeerError> {
-    let (mut line, begin) = (BufReader::new(TcpStream::connect(people)?), Instant::now());
+fn register(sso: &str, count: u32, every: Duration) -> Result<(), HarnessError> {
+    let (mut line, begin) = (BufReader::new(TcpStream::connect(sso)?), Instant::now());
     for number in 0..count {
         std::thread::sleep((every * number).saturating_sub(begin.elapsed()));
         let body = format!(r#"{{"redirect_uris":["http://localhost/{number}"]}}"#);
         let request = format!(
-            "POST /register HTTP/1.1\r\nHost: {people}\r\nContent-Length: {}\r\n\r\n{body}",
+            "POST /register HTTP/1.1\r\nHost: {sso}\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
         line.get_mut().write_all(request.as_bytes())?;
         let status = http::read(&mut line)?.first;
         if !status.contains(" 201 ") {
-            return Err(PeerError::new(format!(
+            return Err(HarnessError::new(format!(
                 "a registration was refused: {status}"
             )));
         }

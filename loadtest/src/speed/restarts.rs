@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use tollbook::load::chart::{self, Across, Colour, Curve};
+use tollbook::load::chart::{self, Colour, Curve, HorizontalAxis};
 
-use super::gates::Gates;
-use super::load::{End, Load, Sample, count, since};
+use super::gateways::Gateways;
+use super::load::{CallEnding, Load, Sample, count, since};
 use super::table::{Row, millis, quantiles, spread};
 use crate::cluster::nodes::Node;
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// The interval between calls, across all nodes.
 const CALL_EVERY: Duration = Duration::from_millis(2);
@@ -32,21 +32,21 @@ struct Event {
     label: String,
 }
 
-pub(super) fn run(rounds: usize, figures: Option<&Path>) -> Result<Vec<Row>, PeerError> {
+pub(super) fn run(rounds: usize, figures: Option<&Path>) -> Result<Vec<Row>, HarnessError> {
     println!("\na killed leader, then {rounds} rolling restarts, 500 calls a second");
-    let gates = Gates::start(3)?;
+    let gateways = Gateways::start(3)?;
     let begin = Instant::now();
     let load = Load {
         begin,
-        addresses: &gates.addresses(),
-        holder: &gates.holder,
+        addresses: &gateways.addresses(),
+        holder: &gateways.holder,
         callers: CALLERS,
         every: Some(CALL_EVERY),
     };
     let stop = AtomicBool::new(false);
     let (events, samples) = std::thread::scope(|scope| {
         let load = scope.spawn(|| load.run(&stop));
-        let events = befall(&gates, rounds, begin);
+        let events = befall(&gateways, rounds, begin);
         stop.store(true, Ordering::Relaxed);
         let samples = load.join().unwrap_or_default();
         events.map(|events| (events, samples))
@@ -99,19 +99,24 @@ fn figure<'s>(samples: impl Iterator<Item = &'s Sample>, events: &[Event]) -> St
         }),
     ];
     let title = "A call's time when nodes go";
-    chart::svg(title, Across::Time, &curves, &events.collect::<Vec<_>>())
+    chart::svg(
+        title,
+        HorizontalAxis::Time,
+        &curves,
+        &events.collect::<Vec<_>>(),
+    )
 }
 
 /// Kills the leader, performs the rolling restarts, and returns the events.
-fn befall(gates: &Gates, rounds: usize, begin: Instant) -> Result<Vec<Event>, PeerError> {
+fn befall(gateways: &Gateways, rounds: usize, begin: Instant) -> Result<Vec<Event>, HarnessError> {
     let mut events = Vec::new();
     let mut note = |label: String| {
         let at_us = since(begin);
         events.push(Event { at_us, label });
     };
     std::thread::sleep(CALM_FOR);
-    let leader = gates.nodes.get(gates.leader()?);
-    let leader = leader.ok_or_else(|| PeerError::new("no such node".into()))?;
+    let leader = gateways.nodes.get(gateways.leader()?);
+    let leader = leader.ok_or_else(|| HarnessError::new("no such node".into()))?;
     note("leader killed".into());
     leader.kill()?;
     std::thread::sleep(CALM_FOR);
@@ -119,11 +124,11 @@ fn befall(gates: &Gates, rounds: usize, begin: Instant) -> Result<Vec<Event>, Pe
     ready(leader)?;
     std::thread::sleep(CALM_FOR);
     for _ in 0..rounds {
-        for node in &gates.nodes {
+        for node in &gateways.nodes {
             note(format!("{} restarts", node.name));
             node.signal("-TERM")?;
             if let Some(bad) = node.wait()? {
-                return Err(PeerError::new(bad));
+                return Err(HarnessError::new(bad));
             }
             ready(node)?;
         }
@@ -133,8 +138,8 @@ fn befall(gates: &Gates, rounds: usize, begin: Instant) -> Result<Vec<Event>, Pe
     Ok(events)
 }
 
-fn ready(node: &Node) -> Result<(), PeerError> {
-    let late = |_| PeerError::new(format!("{} was not ready in time", node.name));
+fn ready(node: &Node) -> Result<(), HarnessError> {
+    let late = |_| HarnessError::new(format!("{} was not ready in time", node.name));
     node.serve()?.recv_timeout(READY_WITHIN).map_err(late)
 }
 
@@ -145,7 +150,7 @@ fn rows(rounds: usize, events: &[Event], samples: &[Sample]) -> Vec<Row> {
     let (killed, restarted): (Vec<Sample>, Vec<Sample>) = samples
         .iter()
         .partition(|sample| sample.due_us < restart_us);
-    let lost = count(&restarted, End::Unknown) + count(&restarted, End::Refused);
+    let lost = count(&restarted, CallEnding::Unknown) + count(&restarted, CallEnding::Refused);
     let worst = |samples: &[Sample]| {
         let seconds = samples.iter().map(|sample| sample.due_us / SECOND_US);
         let last = seconds.max().unwrap_or_default();
@@ -159,7 +164,7 @@ fn rows(rounds: usize, events: &[Event], samples: &[Sample]) -> Vec<Row> {
     vec![
         Row::plain(
             "a killed leader: calls, and how many on their way through it ended unknown",
-            format!("{}, {}", killed.len(), count(&killed, End::Unknown)),
+            format!("{}, {}", killed.len(), count(&killed, CallEnding::Unknown)),
         ),
         Row::aimed(
             &restarts("failed calls that a client may not repeat"),

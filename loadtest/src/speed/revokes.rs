@@ -10,12 +10,12 @@ use http::Method;
 use tollbook::client::{AdminClient, NodeLocation};
 use tollbook_control::admin::api::{Grant, GrantMade, GrantNew};
 
-use super::gates::Gates;
+use super::gateways::Gateways;
 use super::load::{Load, number, since};
 use super::table::{Row, quantiles, spread};
-use crate::cluster::client::{CallAnswer, Holder, Line};
-use crate::cluster::seed::Seed;
-use crate::peers::PeerError;
+use crate::cluster::client::{CallAnswer, GrantAccess, NodeConnection};
+use crate::cluster::seed::RandomStream;
+use crate::processes::HarnessError;
 
 /// The interval between background calls, which use another grant.
 const CALL_EVERY: Duration = Duration::from_millis(4);
@@ -25,31 +25,31 @@ const CALLS_AFTER: usize = 3;
 
 /// Calls with revoked grants.
 #[derive(Default)]
-struct After {
+struct CallsAfterRevoke {
     /// The calls' numbers.
     calls: HashSet<u64>,
     served: usize,
 }
 
-pub(super) fn run(revokes: usize) -> Result<Vec<Row>, PeerError> {
+pub(super) fn run(revokes: usize) -> Result<Vec<Row>, HarnessError> {
     println!("\n{revokes} revocations at random nodes, 250 other calls a second");
-    let gates = Gates::start(3)?;
+    let gateways = Gateways::start(3)?;
     let load = Load {
         begin: Instant::now(),
-        addresses: &gates.addresses(),
-        holder: &gates.holder,
+        addresses: &gateways.addresses(),
+        holder: &gateways.holder,
         callers: CALLERS,
         every: Some(CALL_EVERY),
     };
     let stop = AtomicBool::new(false);
     let (times, after) = std::thread::scope(|scope| {
         let load = scope.spawn(|| load.run(&stop));
-        let revoked = revoke_all(&gates, revokes);
+        let revoked = revoke_all(&gateways, revokes);
         stop.store(true, Ordering::Relaxed);
         drop(load.join());
         revoked
     })?;
-    let seen = gates.witness.seen();
+    let seen = gateways.witness.seen();
     let reached = seen
         .iter()
         .filter(|call| after.calls.contains(&call.number));
@@ -72,32 +72,39 @@ pub(super) fn run(revokes: usize) -> Result<Vec<Row>, PeerError> {
     ])
 }
 
-fn revoke_all(gates: &Gates, revokes: usize) -> Result<(Vec<u64>, After), PeerError> {
+fn revoke_all(
+    gateways: &Gateways,
+    revokes: usize,
+) -> Result<(Vec<u64>, CallsAfterRevoke), HarnessError> {
     let client = |dir: &std::path::PathBuf| {
         let place = NodeLocation {
             ca_file: None,
             dir: Some(dir.clone()),
             ..NodeLocation::default()
         };
-        AdminClient::find(&place, |_| None).map_err(PeerError::of)
+        AdminClient::find(&place, |_| None).map_err(HarnessError::of)
     };
-    let clients: Result<Vec<_>, _> = gates.nodes.iter().map(|node| client(&node.dir)).collect();
+    let clients: Result<Vec<_>, _> = gateways
+        .nodes
+        .iter()
+        .map(|node| client(&node.dir))
+        .collect();
     let clients = clients?;
-    let mut seed = Seed::stream(1, 2);
-    let (mut times, mut after) = (Vec::new(), After::default());
+    let mut seed = RandomStream::stream(1, 2);
+    let (mut times, mut after) = (Vec::new(), CallsAfterRevoke::default());
     for turn in 0..revokes {
         let (made_at, revoked_at) = (seed.below(clients.len()), seed.below(clients.len()));
         let (Some(maker), Some(revoker)) = (clients.get(made_at), clients.get(revoked_at)) else {
-            return Err(PeerError::new("no such node".into()));
+            return Err(HarnessError::new("no such node".into()));
         };
         let holder = grant(maker, format!("guest-{turn}"))?;
         let acknowledged = AtomicBool::new(false);
         let used = Duration::from_millis(seed.between(1, 15));
         let (took, called) = std::thread::scope(|scope| {
-            let callers: Vec<_> = gates
+            let callers: Vec<_> = gateways
                 .addresses()
                 .into_iter()
-                .map(|node| scope.spawn(|| call(Line::to(node), &holder, &acknowledged)))
+                .map(|node| scope.spawn(|| call(NodeConnection::to(node), &holder, &acknowledged)))
                 .collect();
             std::thread::sleep(used);
             let begin = Instant::now();
@@ -106,7 +113,7 @@ fn revoke_all(gates: &Gates, revokes: usize) -> Result<(Vec<u64>, After), PeerEr
             acknowledged.store(true, Ordering::SeqCst);
             let called = callers.into_iter().map(std::thread::ScopedJoinHandle::join);
             let called: Vec<_> = called.flat_map(Result::unwrap_or_default).collect();
-            revoked.map(|_| (took, called)).map_err(PeerError::of)
+            revoked.map(|_| (took, called)).map_err(HarnessError::of)
         })?;
         times.push(took);
         after.served += called
@@ -120,7 +127,11 @@ fn revoke_all(gates: &Gates, revokes: usize) -> Result<(Vec<u64>, After), PeerEr
 
 /// Calls until the revocation is acknowledged, then a few more times. Returns only the latter
 /// calls.
-fn call(mut line: Line, holder: &Holder, acknowledged: &AtomicBool) -> Vec<(u64, CallAnswer)> {
+fn call(
+    mut line: NodeConnection,
+    holder: &GrantAccess,
+    acknowledged: &AtomicBool,
+) -> Vec<(u64, CallAnswer)> {
     let mut after = Vec::new();
     while after.len() < CALLS_AFTER {
         let is_after = acknowledged.load(Ordering::SeqCst);
@@ -133,7 +144,7 @@ fn call(mut line: Line, holder: &Holder, acknowledged: &AtomicBool) -> Vec<(u64,
     after
 }
 
-fn grant(at: &AdminClient, name: String) -> Result<Holder, PeerError> {
+fn grant(at: &AdminClient, name: String) -> Result<GrantAccess, HarnessError> {
     let new = GrantNew {
         binding: None,
         collect: false,
@@ -146,6 +157,6 @@ fn grant(at: &AdminClient, name: String) -> Result<Holder, PeerError> {
     };
     let made: GrantMade = at
         .send(Method::POST, &["grants"], &new)
-        .map_err(PeerError::of)?;
-    Ok(Holder::new(made.name, &made.endpoint, made.token))
+        .map_err(HarnessError::of)?;
+    Ok(GrantAccess::new(made.name, &made.endpoint, made.token))
 }

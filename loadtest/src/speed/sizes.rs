@@ -8,11 +8,11 @@ use std::time::Instant;
 
 use tollbook_bench::chart::{self, Bar, LABELS};
 
-use super::gates::Gates;
+use super::gateways::Gateways;
 use super::table::{Row, millis, spread};
-use crate::cluster::client::Holder;
+use crate::cluster::client::GrantAccess;
 use crate::cluster::http;
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 const REVISIONS: [&str; 4] = ["2025-03-26", "2025-06-18", "2025-11-25", "2026-07-28"];
 /// Argument sizes in bytes, with their labels.
@@ -26,23 +26,23 @@ const SIZES: [(usize, &str); 4] = [
 const CALLS: usize = 400;
 
 /// A connection to the gateway or directly to the server.
-struct Line {
+struct TimedConnection {
     reader: BufReader<TcpStream>,
     address: String,
     path: String,
     token: String,
 }
 
-pub(super) fn run(figures: Option<&Path>) -> Result<Vec<Row>, PeerError> {
+pub(super) fn run(figures: Option<&Path>) -> Result<Vec<Row>, HarnessError> {
     println!("\none gate: {CALLS} calls of each revision and size, directly and through it");
-    let gates = Gates::start(1)?;
-    let node = gates.nodes.first();
-    let node = node.ok_or_else(|| PeerError::new("no node".into()))?;
-    let Holder { path, token, .. } = &gates.holder;
-    let mut through = Line::open(&node.data, path, token)?;
-    let url = gates.witness.url.trim_start_matches("http://");
+    let gateways = Gateways::start(1)?;
+    let node = gateways.nodes.first();
+    let node = node.ok_or_else(|| HarnessError::new("no node".into()))?;
+    let GrantAccess { path, token, .. } = &gateways.holder;
+    let mut through = TimedConnection::open(&node.data, path, token)?;
+    let url = gateways.witness.url.trim_start_matches("http://");
     let address = url.split('/').next().unwrap_or(url);
-    let mut direct = Line::open(address, "/mcp", "none")?;
+    let mut direct = TimedConnection::open(address, "/mcp", "none")?;
     let (mut rows, mut bars) = (Vec::new(), Vec::new());
     for revision in REVISIONS {
         for (bytes, name) in SIZES {
@@ -73,8 +73,8 @@ pub(super) fn run(figures: Option<&Path>) -> Result<Vec<Row>, PeerError> {
     Ok(rows)
 }
 
-impl Line {
-    fn open(address: &str, path: &str, token: &str) -> Result<Self, PeerError> {
+impl TimedConnection {
+    fn open(address: &str, path: &str, token: &str) -> Result<Self, HarnessError> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         Ok(Self {
@@ -86,7 +86,7 @@ impl Line {
     }
 
     /// Microseconds from the first byte of the request to the last byte of the response.
-    fn call(&mut self, revision: &str, bytes: usize) -> Result<u64, PeerError> {
+    fn call(&mut self, revision: &str, bytes: usize) -> Result<u64, HarnessError> {
         let is_modern = revision == "2026-07-28";
         let (mut meta, mut mirrors) = (String::new(), "");
         if is_modern {
@@ -118,7 +118,7 @@ impl Line {
         if answer.body.windows(served.len()).any(|part| part == served) {
             Ok(took)
         } else {
-            Err(PeerError::new(format!(
+            Err(HarnessError::new(format!(
                 "a call was not served: {}",
                 answer.first
             )))

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::gates::Gates;
+use super::gateways::Gateways;
 use super::load::Load;
 use super::machine::field;
 use super::table::{Row, millis, ratio, spread};
-use crate::cluster::client::Holder;
+use crate::cluster::client::GrantAccess;
 use crate::cluster::nodes::{self, Node};
 use crate::cluster::{http, now_us};
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// Calls whose first event is timed.
 const EVENTS: usize = 1_000;
@@ -28,17 +28,17 @@ const WATCHED_FOR: Duration = Duration::from_secs(10);
 const LIMITS: &str = "\n[limits]\nconnections = 20000\nupstream_connections = 2000\n";
 const ALLOW: &str = r#"{ "version": "1", "default": "allow" }"#;
 
-pub(super) fn run() -> Result<Vec<Row>, PeerError> {
+pub(super) fn run() -> Result<Vec<Row>, HarnessError> {
     println!("\none gate: {STREAMS} idle streams, {IDLE} idle connections, {SLOW} slow senders");
     let files = getrlimit(Resource::Nofile);
     let most = Rlimit {
         current: files.maximum,
         maximum: files.maximum,
     };
-    setrlimit(Resource::Nofile, most).map_err(PeerError::of)?;
-    let gates = Gates::start(1)?;
-    let node = gates.nodes.first();
-    let node = node.ok_or_else(|| PeerError::new("no node".into()))?;
+    setrlimit(Resource::Nofile, most).map_err(HarnessError::of)?;
+    let gateways = Gateways::start(1)?;
+    let node = gateways.nodes.first();
+    let node = node.ok_or_else(|| HarnessError::new("no node".into()))?;
     node.signal("-TERM")?;
     node.wait()?;
     let file = node.dir.join("tollbook.toml");
@@ -60,8 +60,8 @@ pub(super) fn run() -> Result<Vec<Row>, PeerError> {
     Ok(vec![
         first_event(node, &holder)?,
         idle_streams(node, &holder)?,
-        idle_connections(node, &gates)?,
-        slow_senders(node, &gates)?,
+        idle_connections(node, &gateways)?,
+        slow_senders(node, &gateways)?,
     ])
 }
 
@@ -99,7 +99,7 @@ fn talk(stream: TcpStream) -> std::io::Result<()> {
     }
 }
 
-fn first_event(node: &Node, holder: &Holder) -> Result<Row, PeerError> {
+fn first_event(node: &Node, holder: &GrantAccess) -> Result<Row, HarnessError> {
     let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"x"}}"#;
     let mut times = spread([]);
     let mut line = BufReader::new(TcpStream::connect(&node.data)?);
@@ -112,7 +112,7 @@ fn first_event(node: &Node, holder: &Holder) -> Result<Row, PeerError> {
         while text != "0\r\n" {
             text.clear();
             if line.read_line(&mut text)? == 0 {
-                return Err(PeerError::new("a stream broke off".into()));
+                return Err(HarnessError::new("a stream broke off".into()));
             }
             if let Some(at) = text.strip_prefix(": sent ") {
                 let now = now_us();
@@ -120,7 +120,7 @@ fn first_event(node: &Node, holder: &Holder) -> Result<Row, PeerError> {
             }
         }
         line.read_line(&mut text)?;
-        times.saturating_record(sent.ok_or_else(|| PeerError::new("no event came".into()))?);
+        times.saturating_record(sent.ok_or_else(|| HarnessError::new("no event came".into()))?);
     }
     let p50 = times.value_at_quantile(0.5);
     Ok(Row::aimed(
@@ -135,7 +135,7 @@ fn first_event(node: &Node, holder: &Holder) -> Result<Row, PeerError> {
     ))
 }
 
-fn idle_streams(node: &Node, holder: &Holder) -> Result<Row, PeerError> {
+fn idle_streams(node: &Node, holder: &GrantAccess) -> Result<Row, HarnessError> {
     let hello = r#"{"jsonrpc":"2.0","id":1,"method":"initialize","params":{}}"#;
     let mut first = BufReader::new(TcpStream::connect(&node.data)?);
     first
@@ -145,7 +145,7 @@ fn idle_streams(node: &Node, holder: &Holder) -> Result<Row, PeerError> {
     while !session.to_ascii_lowercase().starts_with("mcp-session-id: ") {
         session.clear();
         if first.read_line(&mut session)? == 0 {
-            return Err(PeerError::new("no session came".into()));
+            return Err(HarnessError::new("no session came".into()));
         }
     }
     let session = session.trim().rsplit(' ').next().unwrap_or_default();
@@ -158,7 +158,7 @@ fn idle_streams(node: &Node, holder: &Holder) -> Result<Row, PeerError> {
         let mut head = String::new();
         line.read_line(&mut head)?;
         if !head.contains(" 200 ") {
-            return Err(PeerError::new(format!("a stream was refused: {head}")));
+            return Err(HarnessError::new(format!("a stream was refused: {head}")));
         }
         open.push(line);
     }
@@ -171,12 +171,12 @@ fn idle_streams(node: &Node, holder: &Holder) -> Result<Row, PeerError> {
     ))
 }
 
-fn idle_connections(node: &Node, gates: &Gates) -> Result<Row, PeerError> {
+fn idle_connections(node: &Node, gateways: &Gateways) -> Result<Row, HarnessError> {
     let mut held = Vec::new();
     for _ in 0..IDLE {
         held.push(TcpStream::connect(&node.data)?);
     }
-    let served = watch(gates, Duration::from_secs(2))?;
+    let served = watch(gateways, Duration::from_secs(2))?;
     let is_open = |stream: &TcpStream| {
         stream.set_nonblocking(true).is_ok()
             && stream
@@ -192,8 +192,8 @@ fn idle_connections(node: &Node, gates: &Gates) -> Result<Row, PeerError> {
     ))
 }
 
-fn slow_senders(node: &Node, gates: &Gates) -> Result<Row, PeerError> {
-    let quiet = watch(gates, WATCHED_FOR)?;
+fn slow_senders(node: &Node, gateways: &Gateways) -> Result<Row, HarnessError> {
+    let quiet = watch(gateways, WATCHED_FOR)?;
     let mut slow = Vec::new();
     for _ in 0..SLOW {
         slow.push(TcpStream::connect(&node.data)?);
@@ -212,7 +212,7 @@ fn slow_senders(node: &Node, gates: &Gates) -> Result<Row, PeerError> {
                 std::thread::sleep(Duration::from_secs(1));
             }
         });
-        let beset = watch(gates, WATCHED_FOR);
+        let beset = watch(gateways, WATCHED_FOR);
         stop.store(true, Ordering::Relaxed);
         beset
     })?;
@@ -230,20 +230,20 @@ fn slow_senders(node: &Node, gates: &Gates) -> Result<Row, PeerError> {
 }
 
 /// The p99 of calls at a steady pace; all must be served.
-fn watch(gates: &Gates, time: Duration) -> Result<u64, PeerError> {
+fn watch(gateways: &Gateways, time: Duration) -> Result<u64, HarnessError> {
     let load = Load {
         begin: Instant::now(),
-        addresses: &gates.addresses(),
-        holder: &gates.holder,
+        addresses: &gateways.addresses(),
+        holder: &gateways.holder,
         callers: 8,
         every: Some(Duration::from_millis(10)),
     };
     let samples = load.run_for(time);
     if samples
         .iter()
-        .any(|sample| sample.end != super::load::End::Served)
+        .any(|sample| sample.end != super::load::CallEnding::Served)
     {
-        return Err(PeerError::new("a call was not served".into()));
+        return Err(HarnessError::new("a call was not served".into()));
     }
     Ok(spread(samples.iter().map(|sample| sample.took_us)).value_at_quantile(0.99))
 }
@@ -251,7 +251,7 @@ fn watch(gates: &Gates, time: Duration) -> Result<u64, PeerError> {
 fn request(
     method: &str,
     node: &Node,
-    holder: &Holder,
+    holder: &GrantAccess,
     session: Option<&str>,
     body: &str,
 ) -> String {
@@ -267,8 +267,8 @@ fn request(
     )
 }
 
-fn resident_kib(node: &Node) -> Result<u64, PeerError> {
-    let gone = || PeerError::new("the node does not run".into());
+fn resident_kib(node: &Node) -> Result<u64, HarnessError> {
+    let gone = || HarnessError::new("the node does not run".into());
     let pid = node.pid().ok_or_else(gone)?;
     let resident = field(&format!("/proc/{pid}/status"), "VmRSS")?;
     resident

@@ -6,7 +6,7 @@ use hdrhistogram::Histogram;
 
 use tollbook_bench::chart::{self, Bar, LABELS};
 
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 /// One line of the table.
 pub(super) struct Row {
@@ -38,7 +38,7 @@ impl Row {
     }
 
     /// A row for a part that failed with an error.
-    pub(super) fn broken(error: &PeerError) -> Self {
+    pub(super) fn broken(error: &HarnessError) -> Self {
         Self::aimed("broke off", error.to_string(), "", false)
     }
 
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_picture_is_of_what_etcd_did_too() {
+    fn the_chart_only_shows_rows_compared_with_etcd() {
         let row = |what| Row::aimed(what, String::new(), "", true);
         assert_eq!(picture(&[row("alone")]), None);
         let beside = row("beside").beside_etcd("both".to_owned(), 30, 20);

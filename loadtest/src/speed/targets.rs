@@ -14,8 +14,8 @@ use tempfile::TempDir;
 
 use super::machine;
 use super::table::{self, Row};
-use super::{commits, credentials, load::since, registrations, rehearsal, tools};
-use crate::peers::{self, PeerError};
+use super::{commits, credentials, load::since, registrations, replay, tools};
+use crate::processes::{self, HarnessError};
 
 const CONNECTIONS: usize = 64;
 /// The number of records in the audit log to verify, each about 500 bytes.
@@ -37,13 +37,13 @@ pub(crate) struct Targets {
 
 /// Prints the table. A missed target is reported but is not a failure, since it depends on the
 /// machine.
-pub(crate) fn run(targets: &Targets) -> Result<ExitCode, PeerError> {
+pub(crate) fn run(targets: &Targets) -> Result<ExitCode, HarnessError> {
     machine::print()?;
     let mut rows = vec![tools::memory()?];
     if targets.tools {
         apart()?;
         rows.push(tools::rate(CONNECTIONS)?);
-        rows.extend(rehearsal::run()?);
+        rows.extend(replay::run()?);
         table::print(&rows);
         return Ok(ExitCode::SUCCESS);
     }
@@ -53,41 +53,47 @@ pub(crate) fn run(targets: &Targets) -> Result<ExitCode, PeerError> {
     apart()?;
     rows.extend(registrations::run()?);
     rows.push(tools::rate(CONNECTIONS)?);
-    rows.extend(rehearsal::run()?);
+    rows.extend(replay::run()?);
 
     table::print(&rows);
     Ok(ExitCode::SUCCESS)
 }
 
 /// Reserves the last core for the measured process.
-fn apart() -> Result<(), PeerError> {
+fn apart() -> Result<(), HarnessError> {
     let cores = std::thread::available_parallelism()?.get();
     if cores < 2 {
         return Ok(());
     }
     let mut others = CpuSet::new();
     (0..cores - 1).for_each(|core| others.set(core));
-    sched_setaffinity(None, &others).map_err(PeerError::of)?;
-    peers::measure_on(cores - 1);
+    sched_setaffinity(None, &others).map_err(HarnessError::of)?;
+    processes::measure_on(cores - 1);
     Ok(())
 }
 
 /// How fast a log is verified with all cores.
-fn verification(turns: usize) -> Result<Row, PeerError> {
-    let beside = |name: &str| Ok::<_, PeerError>(std::env::current_exe()?.with_file_name(name));
+fn verification(turns: usize) -> Result<Row, HarnessError> {
+    let beside = |name: &str| Ok::<_, HarnessError>(std::env::current_exe()?.with_file_name(name));
     let home = TempDir::with_prefix("tollbook-verified-")?;
     let log = home.path().join("log");
-    let run = |program: PathBuf, arguments: &[&str]| {
-        let mut command = Command::new(&program);
+    let run = |executable: PathBuf, arguments: &[&str]| {
+        let mut command = Command::new(&executable);
         let done = command.args(arguments).arg(&log).output();
         let done = done.map_err(|error| {
-            PeerError::new(format!("{}: {error}; run `make build`", program.display()))
+            HarnessError::new(format!(
+                "{}: {error}; run `make build`",
+                executable.display()
+            ))
         })?;
         if done.status.success() {
             return Ok(());
         }
         let said = String::from_utf8_lossy(&done.stdout);
-        Err(PeerError::new(format!("{}: {said}", program.display())))
+        Err(HarnessError::new(format!(
+            "{}: {said}",
+            executable.display()
+        )))
     };
     let made = Command::new(beside("book")?)
         .arg("--make")
@@ -95,7 +101,7 @@ fn verification(turns: usize) -> Result<Row, PeerError> {
         .arg(VERIFIED_RECORDS)
         .status()?;
     if !made.success() {
-        return Err(PeerError::new("`book --make` failed".into()));
+        return Err(HarnessError::new("`book --make` failed".into()));
     }
     let mut bytes = 0;
     for segment in std::fs::read_dir(log.join(tollbook_audit::layout::SEGMENTS))? {

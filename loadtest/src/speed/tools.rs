@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_gate::scenario::{Played, Stage};
+use tollbook_gate::scenario::{ScenarioCallResult, ScenarioGateway};
 use tollbook_state::command::OnChange;
 
 use super::machine;
 use super::table::{Row, ratio};
 use crate::drive;
-use crate::peers::{Gate, POLICY, PeerError, Upstream};
+use crate::processes::{Gateway, HarnessError, POLICY, Upstream};
 
 const OWNERS: usize = 100_000;
 /// A shared machine's speed changes within seconds, so a difference of a few percent shows only
@@ -26,14 +26,14 @@ const LABELLED: &str = r#"{ "version": "1", "tools": {
 
 /// Runs one gateway with two grants, one for each policy. The same connections alternate between
 /// them. The median of the rounds' ratios counts.
-pub(super) fn rate(connections: usize) -> Result<Row, PeerError> {
+pub(super) fn rate(connections: usize) -> Result<Row, HarnessError> {
     println!("one gate: {ROUNDS} rounds with tool control and without, two minutes");
     let upstream = Upstream::start()?;
-    let gate = Gate::start(&upstream)?;
+    let gateway = Gateway::start(&upstream)?;
     let controlled = POLICY.replace(r#""tools": {"#, CONTROL);
     // The names have equal length, so that only tool control makes the records differ.
-    let with = gate.target_under("with", &controlled)?;
-    let without = gate.target_under("none", POLICY)?;
+    let with = gateway.target_under("with", &controlled)?;
+    let without = gateway.target_under("none", POLICY)?;
     // This order cancels out a steady drift in the machine's speed.
     let turns = [&with, &without, &without, &with].repeat(ROUNDS);
     let calls = drive::in_turns(&turns, connections, (TURN, SETTLED_AFTER))?;
@@ -49,7 +49,7 @@ pub(super) fn rate(connections: usize) -> Result<Row, PeerError> {
         quartile(1),
         quartile(3)
     );
-    gate.stop_and_verify(&upstream)?;
+    gateway.stop_and_verify(&upstream)?;
     Ok(Row::aimed(
         "calls a second with schema, labels and `seen`, beside none",
         format!("{} times", ratio(thousandths, 1000)),
@@ -60,10 +60,10 @@ pub(super) fn rate(connections: usize) -> Result<Row, PeerError> {
 
 /// Measures a state built in this process. Run it early: reusing freed memory would skew the
 /// result.
-pub(super) fn memory() -> Result<Row, PeerError> {
-    let policy =
-        tollbook_policy::check(LABELLED).map_err(|_| PeerError::of("the policy does not load"))?;
-    let mut stage = Stage::default();
+pub(super) fn memory() -> Result<Row, HarnessError> {
+    let policy = tollbook_policy::check(LABELLED)
+        .map_err(|_| HarnessError::of("the policy does not load"))?;
+    let mut stage = ScenarioGateway::default();
     stage.apply("labelled", Arc::new(policy));
     stage.add_server("server", OnChange::Hold);
     let owners = (0..OWNERS).map(|number| format!("person-{number}@acme.example"));
@@ -76,9 +76,11 @@ pub(super) fn memory() -> Result<Row, PeerError> {
         for owner in owners.clone() {
             if !matches!(
                 stage.call(&owner, "read", None, r#""text""#),
-                Some(Played::Allowed(_))
+                Some(ScenarioCallResult::Allowed(_))
             ) {
-                return Err(PeerError::new(format!("the call of {owner} did not pass")));
+                return Err(HarnessError::new(format!(
+                    "the call of {owner} did not pass"
+                )));
             }
         }
         stage.wait(Duration::from_hours(24));

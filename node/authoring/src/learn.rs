@@ -15,7 +15,7 @@ use serde_json::{Map, Value as JsonValue, json};
 
 use tollbook_policy::json::{Kind, Value};
 
-use self::argument::{LearningRoom, SeenArgument};
+use self::argument::{LearningBudget, SeenArgument};
 use self::rates::PeakRates;
 use crate::document::{UnwritablePolicy, formatted, name_fault, push, set};
 
@@ -102,7 +102,7 @@ pub struct Learner {
     tools: BTreeMap<String, SeenTool>,
     methods: BTreeSet<&'static str>,
     rates: PeakRates,
-    room: LearningRoom,
+    room: LearningBudget,
     calls: u64,
     left_out: u64,
 }
@@ -215,7 +215,7 @@ impl Learner {
 }
 
 impl SeenTool {
-    fn name(&mut self, name: &str, room: &mut LearningRoom) {
+    fn name(&mut self, name: &str, room: &mut LearningBudget) {
         let Some(names) = self.names.as_mut().filter(|names| !names.contains(name)) else {
             return;
         };

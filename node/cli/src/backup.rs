@@ -21,7 +21,7 @@ use tollbook_audit::frame::{FrameHeader, HASH_BYTES, HEADER_BYTES};
 use tollbook_audit::layout;
 use tollbook_audit::note::{Checkpoint, Note};
 use tollbook_control::admin::api::BackupParts;
-use tollbook_control::dir::{DirError, write_whole};
+use tollbook_control::dir::{DirError, write_atomically};
 use tollbook_control::offline::backup::{
     Backup, BackupError, STATE, StateFile, check, io_error, read_state, segment_path,
 };
@@ -49,7 +49,7 @@ pub enum CreateError {
 }
 
 /// The existing contents of the backup directory.
-enum BackupFiles {
+enum ExistingBackup {
     /// A complete earlier backup.
     Earlier(Box<StateFile>),
     Nothing,
@@ -68,10 +68,10 @@ pub fn create(
 ) -> Result<Backup, CreateError> {
     let found = look(root)?;
     make_folders(root)?;
-    let is_new = matches!(found, BackupFiles::Nothing);
+    let is_new = matches!(found, ExistingBackup::Nothing);
     let earlier = match found {
-        BackupFiles::Earlier(state) => Some(*state),
-        BackupFiles::Nothing | BackupFiles::Unfinished => None,
+        ExistingBackup::Earlier(state) => Some(*state),
+        ExistingBackup::Nothing | ExistingBackup::Unfinished => None,
     };
     let made = fetch(client, root, earlier.as_ref(), tell);
     if made.is_err() && is_new && segments(root).is_ok_and(|segments| segments.is_empty()) {
@@ -80,9 +80,11 @@ pub fn create(
     made
 }
 
-fn look(root: &Path) -> Result<BackupFiles, CreateError> {
+fn look(root: &Path) -> Result<ExistingBackup, CreateError> {
     let entries = match fs::read_dir(root) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BackupFiles::Nothing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Ok(ExistingBackup::Nothing);
+        }
         entries => entries.map_err(|source| io_error(root, source))?,
     };
     let (mut is_empty, mut has_state) = (true, false);
@@ -97,9 +99,9 @@ fn look(root: &Path) -> Result<BackupFiles, CreateError> {
         has_state |= name == STATE;
     }
     match (is_empty, has_state) {
-        (true, _) => Ok(BackupFiles::Nothing),
-        (false, true) => Ok(BackupFiles::Earlier(Box::new(read_state(root)?))),
-        (false, false) => Ok(BackupFiles::Unfinished),
+        (true, _) => Ok(ExistingBackup::Nothing),
+        (false, true) => Ok(ExistingBackup::Earlier(Box::new(read_state(root)?))),
+        (false, false) => Ok(ExistingBackup::Unfinished),
     }
 }
 
@@ -109,7 +111,7 @@ fn not_empty(root: &Path) -> BackupError {
 }
 
 /// A consistent set: a state, its checkpoint, and the list of segments that cover both.
-struct Fetched {
+struct FetchedState {
     parts: BackupParts,
     bytes: Vec<u8>,
     file: StateFile,
@@ -119,7 +121,7 @@ struct Fetched {
 /// cluster below version 13 writes no such record: its checkpoint is fetched first, so that the
 /// state includes every signed record. Starts over if the node pruned records meanwhile, because
 /// the checkpoint must cover the record that allowed the pruning.
-fn fetch_state(client: &AdminClient, root: &Path) -> Result<Fetched, CreateError> {
+fn fetch_state(client: &AdminClient, root: &Path) -> Result<FetchedState, CreateError> {
     let mut allowed = None;
     for _ in 0..TRIES {
         let mut before: BackupParts = client.get(&["backup"])?;
@@ -140,7 +142,7 @@ fn fetch_state(client: &AdminClient, root: &Path) -> Result<Fetched, CreateError
                 checkpoint,
                 ..after
             };
-            return Ok(Fetched { parts, bytes, file });
+            return Ok(FetchedState { parts, bytes, file });
         }
         allowed = Some(pruned);
     }
@@ -153,7 +155,7 @@ fn fetch(
     earlier: Option<&StateFile>,
     mut tell: impl FnMut(&str),
 ) -> Result<Backup, CreateError> {
-    let Fetched {
+    let FetchedState {
         parts,
         mut bytes,
         file,
@@ -183,7 +185,7 @@ fn fetch(
     if let Some(note) = &parts.checkpoint {
         keep_note(root, note)?;
     }
-    write_whole(&root.join(layout::TRUST), parts.trust.as_bytes(), 0o600)
+    write_atomically(&root.join(layout::TRUST), parts.trust.as_bytes(), 0o600)
         .map_err(BackupError::from)?;
     tell("verifying the backup");
     let first = parts.segments.first().copied().unwrap_or(0);
@@ -193,7 +195,7 @@ fn fetch(
         backup.report.payloads = Some(payloads::update(client, root, end, &mut tell)?);
     }
     bytes.extend_from_slice(&Sha256::digest(&bytes));
-    write_whole(&root.join(STATE), &bytes, 0o600).map_err(BackupError::from)?;
+    write_atomically(&root.join(STATE), &bytes, 0o600).map_err(BackupError::from)?;
     // A crash here leaves records that the node has pruned; the next backup deletes them.
     prune_segments(root, first)?;
     payloads::delete_expired(root, end)?;
@@ -290,8 +292,8 @@ fn keep_note(root: &Path, text: &str) -> Result<(), BackupError> {
     let log = root.join(LOG);
     let name = layout::note_name(size_of_note(text)?);
     let kept = log.join(layout::CHECKPOINTS).join(name);
-    write_whole(&kept, text.as_bytes(), 0o600)?;
-    write_whole(&log.join(layout::CHECKPOINT), text.as_bytes(), 0o600)?;
+    write_atomically(&kept, text.as_bytes(), 0o600)?;
+    write_atomically(&log.join(layout::CHECKPOINT), text.as_bytes(), 0o600)?;
     Ok(())
 }
 

@@ -102,8 +102,8 @@ async fn serve(stream: TcpStream, state: &str) -> Option<String> {
 /// Runs the command in `BROWSER`, or else `xdg-open`. If that fails, the user copies the address,
 /// which the caller has printed.
 pub(crate) fn open(address: &str) {
-    let program = std::env::var_os("BROWSER").unwrap_or_else(|| "xdg-open".into());
-    let mut command = Command::new(program);
+    let executable = std::env::var_os("BROWSER").unwrap_or_else(|| "xdg-open".into());
+    let mut command = Command::new(executable);
     command
         .arg(address)
         .stdin(Stdio::null())
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_wait_ends_when_nobody_comes_back() {
+    async fn the_wait_times_out_without_a_redirect() {
         let callback = Callback::listen(0).await.unwrap();
         assert!(matches!(
             callback.answer("s").await,

@@ -205,7 +205,7 @@ impl AdminClient {
 
     /// Sends a request about one user's object, or the shared object if `owner` is `None`. `body`
     /// may be empty.
-    pub fn of_owner<T: DeserializeOwned>(
+    pub fn send_for_owner<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &[&str],

@@ -19,7 +19,6 @@ mod backup;
 mod client;
 mod cluster;
 mod config;
-mod confine;
 mod connect;
 mod console;
 mod credential;
@@ -39,6 +38,7 @@ mod policy;
 mod recover;
 mod role;
 mod run;
+mod sandbox;
 mod sarif;
 mod seal;
 mod server;
@@ -71,7 +71,7 @@ pub use out::{note, warn};
 )]
 struct Cli {
     #[command(subcommand)]
-    command: ProgramCommand,
+    command: TopLevelCommand,
     /// Output format [default: table]
     #[arg(long, global = true, value_enum, value_name = "FORMAT")]
     output: Option<OutputForm>,
@@ -115,7 +115,7 @@ enum Output {
 }
 
 #[derive(Debug, Subcommand)]
-enum ProgramCommand {
+enum TopLevelCommand {
     Demo(run::Demo),
     Dev(run::Dev),
     Init(init::Init),
@@ -150,17 +150,17 @@ enum ProgramCommand {
     Credential(credential::CredentialCommand),
     /// Generate or import MCP client configuration
     #[command(subcommand)]
-    Client(client::Clients),
+    Client(client::ClientCommand),
     Connect(connect::Connect),
     /// List, inspect, rename and offboard users
     #[command(subcommand, alias = "owner")]
-    User(credential::Owners),
+    User(credential::UserSubcommand),
     /// Manage admin roles (RBAC) and their tokens
     #[command(subcommand, alias = "admin")]
-    Role(role::Admins),
+    Role(role::RoleCommand),
     /// Configure single sign-on (OIDC) and manage sign-ins
     #[command(subcommand, alias = "sign-in")]
-    Sso(sso::SignIns),
+    Sso(sso::SsoCommand),
     /// Approve or reject pending calls and changes
     #[command(subcommand)]
     Approval(approval::ApprovalCommand),
@@ -168,7 +168,7 @@ enum ProgramCommand {
     ///
     /// Relaxing the setting needs approval itself. Exits with 75 if the change is pending.
     #[command(after_help = "Examples:\n  tollbook two-person\n  tollbook two-person everything")]
-    TwoPerson(policy::two_person::SetSecondPerson),
+    TwoPerson(policy::two_person::SetTwoPerson),
     /// Search, verify and export the audit log
     #[command(subcommand)]
     Audit(audit::AuditCommand),
@@ -260,7 +260,7 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.collect();
     // Not a hidden subcommand, because clap offers those in tips and shell completions.
     let ran = if arguments.get(1).is_some_and(|word| word == "confine") {
-        confine::ConfineArgs::try_parse_from(arguments.into_iter().skip(1)).map(confine::run)
+        sandbox::SandboxArgs::try_parse_from(arguments.into_iter().skip(1)).map(sandbox::run)
     } else {
         Cli::try_parse_from(arguments).map(|cli| match run(cli.command, cli.output) {
             Err(Failure::Client(ClientError::Pending(change))) => {
@@ -277,45 +277,45 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failure> {
+fn run(command: TopLevelCommand, asked: Option<OutputForm>) -> Result<Exit, Failure> {
     let form = asked.unwrap_or(OutputForm::Table);
     match command {
-        ProgramCommand::Dev(dev) => run::dev(dev),
-        ProgramCommand::Demo(demo) => run::demo(&demo),
-        ProgramCommand::Init(init) => init::run(init, form.plain()?),
-        ProgramCommand::Join(join) => join::run(join, form.plain()?),
-        ProgramCommand::Serve(serve) => run::serve(serve),
-        ProgramCommand::Status(asked) => status::run(asked, form.plain()?),
-        ProgramCommand::Doctor(asked) => doctor::run(asked, form.plain()?),
-        ProgramCommand::Config(command) => config::run(command, form.plain()?),
-        ProgramCommand::Console(asked) => console::run(asked, form.plain()?),
-        ProgramCommand::Login(asked) => login::login(&asked, form.plain()?),
-        ProgramCommand::Logout(asked) => login::logout(asked),
-        ProgramCommand::Export(asked) => declarative::export(asked, form.plain()?),
-        ProgramCommand::Plan(asked) => declarative::plan(asked, form.plain()?),
-        ProgramCommand::Apply(asked) => declarative::apply(asked, form.plain()?),
-        ProgramCommand::Server(server) => server::run(server, form.plain()?),
-        ProgramCommand::Grant(grant) => grant::run(grant, form.plain()?),
-        ProgramCommand::Credential(command) => credential::run(command, form.plain()?),
-        ProgramCommand::Client(command) => client::run(command, form),
-        ProgramCommand::User(command) => credential::owner(command, form.plain()?),
-        ProgramCommand::Role(command) => role::run(command, form.plain()?),
-        ProgramCommand::Approval(command) => approval::run(command, form.plain()?),
-        ProgramCommand::TwoPerson(asked) => policy::two_person::run(asked, form.plain()?),
-        ProgramCommand::Sso(command) => sso::run(command, form.plain()?),
-        ProgramCommand::SigningKey(command) => signing_key::run(command, form.plain()?),
-        ProgramCommand::Seal(command) => seal::run(command, form.plain()?),
-        ProgramCommand::Cluster(cluster) => cluster::run(cluster, form.plain()?),
-        ProgramCommand::Backup(backup) => backup::run(backup, form.plain()?),
-        ProgramCommand::Recover(recover) => recover::run(&recover),
-        ProgramCommand::Policy(policy) => policy::run(policy, form, asked),
-        ProgramCommand::Audit(audit) => audit::run(audit, form.plain()?),
-        ProgramCommand::Destination(command) => destination::run(command, form.plain()?),
-        ProgramCommand::Connect(asked) => connect::run(&asked),
-        ProgramCommand::Load(load) => load::run(load, form.plain()?),
-        ProgramCommand::Completion(asked) => manual::completion(&asked, Cli::command()),
-        ProgramCommand::Man(asked) => manual::man(asked, Cli::command()),
-        ProgramCommand::Version => version(form.plain()?),
+        TopLevelCommand::Dev(dev) => run::dev(dev),
+        TopLevelCommand::Demo(demo) => run::demo(&demo),
+        TopLevelCommand::Init(init) => init::run(init, form.plain()?),
+        TopLevelCommand::Join(join) => join::run(join, form.plain()?),
+        TopLevelCommand::Serve(serve) => run::serve(serve),
+        TopLevelCommand::Status(asked) => status::run(asked, form.plain()?),
+        TopLevelCommand::Doctor(asked) => doctor::run(asked, form.plain()?),
+        TopLevelCommand::Config(command) => config::run(command, form.plain()?),
+        TopLevelCommand::Console(asked) => console::run(asked, form.plain()?),
+        TopLevelCommand::Login(asked) => login::login(&asked, form.plain()?),
+        TopLevelCommand::Logout(asked) => login::logout(asked),
+        TopLevelCommand::Export(asked) => declarative::export(asked, form.plain()?),
+        TopLevelCommand::Plan(asked) => declarative::plan(asked, form.plain()?),
+        TopLevelCommand::Apply(asked) => declarative::apply(asked, form.plain()?),
+        TopLevelCommand::Server(server) => server::run(server, form.plain()?),
+        TopLevelCommand::Grant(grant) => grant::run(grant, form.plain()?),
+        TopLevelCommand::Credential(command) => credential::run(command, form.plain()?),
+        TopLevelCommand::Client(command) => client::run(command, form),
+        TopLevelCommand::User(command) => credential::owner(command, form.plain()?),
+        TopLevelCommand::Role(command) => role::run(command, form.plain()?),
+        TopLevelCommand::Approval(command) => approval::run(command, form.plain()?),
+        TopLevelCommand::TwoPerson(asked) => policy::two_person::run(asked, form.plain()?),
+        TopLevelCommand::Sso(command) => sso::run(command, form.plain()?),
+        TopLevelCommand::SigningKey(command) => signing_key::run(command, form.plain()?),
+        TopLevelCommand::Seal(command) => seal::run(command, form.plain()?),
+        TopLevelCommand::Cluster(cluster) => cluster::run(cluster, form.plain()?),
+        TopLevelCommand::Backup(backup) => backup::run(backup, form.plain()?),
+        TopLevelCommand::Recover(recover) => recover::run(&recover),
+        TopLevelCommand::Policy(policy) => policy::run(policy, form, asked),
+        TopLevelCommand::Audit(audit) => audit::run(audit, form.plain()?),
+        TopLevelCommand::Destination(command) => destination::run(command, form.plain()?),
+        TopLevelCommand::Connect(asked) => connect::run(&asked),
+        TopLevelCommand::Load(load) => load::run(load, form.plain()?),
+        TopLevelCommand::Completion(asked) => manual::completion(&asked, Cli::command()),
+        TopLevelCommand::Man(asked) => manual::man(asked, Cli::command()),
+        TopLevelCommand::Version => version(form.plain()?),
     }
 }
 

@@ -35,7 +35,7 @@ use tollbook_upstream::headers::{
 };
 use tollbook_upstream::stdio::one_line;
 use tollbook_upstream::text_files;
-use tollbook_upstream::{Broken, NotSent, Pool, PoolLimits, ReplyBody, Target, trust};
+use tollbook_upstream::{NotSent, Pool, PoolLimits, ReplyBody, ResponseReadError, Target, trust};
 
 mod headers;
 mod messages;
@@ -96,7 +96,7 @@ struct ClientTasks {
 
 /// The previous request, which the next message waits for.
 #[derive(Debug, Default)]
-struct Before {
+struct PreviousRequest {
     /// Cancelled when the server has received that request.
     heard: CancellationToken,
     most: Duration,
@@ -115,7 +115,7 @@ struct RelaySession {
 #[derive(Debug, thiserror::Error)]
 enum RelayFault {
     #[error("the response was interrupted; the call may have run")]
-    Broken(#[from] Broken),
+    Broken(#[from] ResponseReadError),
     #[error("sign-in failed: {0}")]
     SignIn(#[from] SignInError),
     #[error("the gateway rejected the token; {0}")]
@@ -195,7 +195,7 @@ impl Bridge {
         let ends = || b"\n".to_vec();
         let codec = AnyDelimiterCodec::new_with_max_length(ends(), ends(), MESSAGE_BYTES_MAX);
         let mut messages = FramedRead::new(stdin, codec);
-        let mut before = Before::default();
+        let mut before = PreviousRequest::default();
         loop {
             match messages.next().await {
                 Some(Ok(message)) => {
@@ -216,7 +216,12 @@ impl Bridge {
     }
 
     /// Dispatches one client message. Requests run concurrently.
-    async fn take(self: &Arc<Self>, message: Bytes, open: &ClientTasks, before: &mut Before) {
+    async fn take(
+        self: &Arc<Self>,
+        message: Bytes,
+        open: &ClientTasks,
+        before: &mut PreviousRequest,
+    ) {
         let value: Value = serde_json::from_slice(&message).unwrap_or_default();
         let seen = inspect(&message);
         // Send a response immediately, because the previous request may be waiting for it.
@@ -230,7 +235,7 @@ impl Bridge {
                     _ => HEARD_WITHIN,
                 };
                 let heard = CancellationToken::new();
-                *before = Before {
+                *before = PreviousRequest {
                     heard: heard.clone(),
                     most,
                 };
@@ -362,7 +367,7 @@ impl Bridge {
         }
         match ended {
             EventStreamEnd::Answered => Ok(()),
-            EventStreamEnd::Open { .. } => Err(RelayFault::Broken(Broken::Ended)),
+            EventStreamEnd::Open { .. } => Err(RelayFault::Broken(ResponseReadError::Ended)),
         }
     }
 

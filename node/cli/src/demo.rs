@@ -18,8 +18,8 @@ use tollbook_control::node::StartOptions;
 use tollbook_upstream::clock::Clock;
 
 use self::agent::{Agent, AgentError};
-use self::script::{ACTS, DemoStory};
-use crate::dev_gateway::{Granted, Trial, TrialError};
+use self::script::{ACTS, DemoScenario};
+use crate::dev_gateway::{DevGateway, DevGatewayError, DevGrant};
 
 /// Replaces the verifier's `not checked` lines, which mean little to a newcomer.
 const SCOPE: &str = "`valid` means that the records match their hashes and signatures. The demo \
@@ -42,7 +42,7 @@ pub enum DemoError {
     Verdict(&'static str),
     /// The gateway failed.
     #[error(transparent)]
-    Trial(#[from] TrialError),
+    Trial(#[from] DevGatewayError),
     /// An unsupported number of nodes.
     #[error("the demo runs with 1 or 3 nodes; pass `--nodes 3`, or omit the flag")]
     Nodes,
@@ -59,7 +59,7 @@ pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), 
     let dir = home.path().join("node");
     // Hourly limits must not reset in the middle of the demo.
     let clock = Clock::away_from_the_hour();
-    let trial = Trial::start(
+    let trial = DevGateway::start(
         &dir,
         0,
         StartOptions {
@@ -89,9 +89,9 @@ pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), 
 }
 
 async fn play(
-    trial: &Trial,
+    trial: &DevGateway,
     dir: &Path,
-    act: &DemoStory,
+    act: &DemoScenario,
     show: &mut dyn FnMut(&str),
 ) -> Result<u64, DemoError> {
     trial.apply(act.policy, act.text).await?;
@@ -116,9 +116,9 @@ async fn play(
 }
 
 /// Shows a grant that works until it is revoked.
-async fn revoked(trial: &Trial, show: &mut dyn FnMut(&str)) -> Result<u64, DemoError> {
+async fn revoked(trial: &DevGateway, show: &mut dyn FnMut(&str)) -> Result<u64, DemoError> {
     show("\nA grant is revoked between two calls");
-    let grant: Granted = trial
+    let grant: DevGrant = trial
         .grant("leaver", trial.server, Some("github-issues"))
         .await?;
     let mut agent = Agent::new(&grant)?;
@@ -214,7 +214,7 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn records(trial: &Trial) -> u64 {
+fn records(trial: &DevGateway) -> u64 {
     let node = &trial.running.node;
     node.cluster
         .read(|state| state.head().map_or(0, tollbook_audit::Head::size))

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use tollbook_control::dir::{read_secret, write_whole};
+use tollbook_control::dir::{read_secret, write_atomically};
 use tollbook_control::node::StartOptions;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_gate::tool_poll::survey;
-use tollbook_state::command::SecondPerson;
+use tollbook_state::command::TwoPersonMode;
 
-use crate::dev_gateway::{Granted, Trial, TrialError, TrialPorts};
-use crate::dev_scene::SampleScene;
+use crate::dev_gateway::{DevGateway, DevGatewayError, DevGrant, DevPorts};
+use crate::sample_workload::SampleWorkload;
 use crate::serve::StopSignal;
 
 /// The policy of the development grant, and its name.
@@ -28,7 +28,7 @@ const LOCKED_NOTICE: &str = "The two-person mode is `everything`, so no sample d
 /// The ports and token that clients were configured with, which the next start reuses.
 #[derive(Default, Serialize, Deserialize)]
 struct LastStart {
-    ports: TrialPorts,
+    ports: DevPorts,
     token: String,
 }
 
@@ -39,7 +39,7 @@ pub enum DevError {
     Temporary(#[source] std::io::Error),
     /// The gateway failed.
     #[error(transparent)]
-    Trial(#[from] TrialError),
+    Trial(#[from] DevGatewayError),
     #[error("cannot listen for signals")]
     Signal(#[source] std::io::Error),
 }
@@ -68,7 +68,7 @@ pub async fn run(
         is_dev: true,
         ..StartOptions::default()
     };
-    let trial = Trial::start_with(&home.path(), (port, last.ports), start).await?;
+    let trial = DevGateway::start_with(&home.path(), (port, last.ports), start).await?;
     let served = Box::pin(serve(&trial, (&home, &last), has_sample_data, stop, show)).await;
     // Also after an error: a node must not outlive its runtime.
     trial.stop().await;
@@ -76,18 +76,18 @@ pub async fn run(
 }
 
 async fn serve(
-    trial: &Trial,
+    trial: &DevGateway,
     (home, last): (&Home, &LastStart),
     has_sample_data: bool,
     mut stop: StopSignal,
     show: &mut dyn FnMut(&str),
-) -> Result<(), TrialError> {
+) -> Result<(), DevGatewayError> {
     // A policy that two users have approved is not reset.
     let cluster = &trial.running.node.cluster;
-    if cluster.read(|state| state.second_person() == SecondPerson::Never) {
+    if cluster.read(|state| state.two_person() == TwoPersonMode::Never) {
         trial.apply(NAME, POLICY).await?;
     }
-    if let Err(reason) = survey(&trial.running.node.gate, trial.server).await {
+    if let Err(reason) = survey(&trial.running.node.gateway, trial.server).await {
         tracing::warn!(reason, "the sample server did not list its tools");
     }
     let grant = grant(trial, &last.token).await?;
@@ -96,10 +96,10 @@ async fn serve(
         token: grant.token.expose().to_owned(),
     };
     let text = serde_json::to_vec(&now).unwrap_or_default();
-    write_whole(&home.path().join(LAST_START), &text, 0o600)?;
+    write_atomically(&home.path().join(LAST_START), &text, 0o600)?;
     let has_changed = (last.ports.data, &last.token) != (now.ports.data, &now.token);
     let scene = if has_sample_data && !trial.is_locked() {
-        Some(Box::pin(SampleScene::create(trial)).await?)
+        Some(Box::pin(SampleWorkload::create(trial)).await?)
     } else {
         None
     };
@@ -126,7 +126,7 @@ async fn serve(
 }
 
 /// The grant of the last start if its token still works, or else a new one in its place.
-async fn grant(trial: &Trial, token: &str) -> Result<Granted, TrialError> {
+async fn grant(trial: &DevGateway, token: &str) -> Result<DevGrant, DevGatewayError> {
     if let Ok(token) = Token::parse_as(TokenClass::Grant, token)
         && let Some(grant) = trial.renew(token).await?
     {
@@ -155,7 +155,7 @@ impl Home {
     }
 }
 
-fn what_to_try(trial: &Trial, grant: &Granted, home: &Home, console: &str) -> String {
+fn what_to_try(trial: &DevGateway, grant: &DevGrant, home: &Home, console: &str) -> String {
     let (endpoint, token) = (&grant.endpoint, grant.token.expose());
     let call = |amount: u32| {
         format!(

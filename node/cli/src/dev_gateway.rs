@@ -11,11 +11,11 @@ use uuid::Uuid;
 
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_control::node::{NodeError, Running, StartOptions};
+use tollbook_control::node::{NodeError, ServingNode, StartOptions};
 pub use tollbook_gate::decide::policies::policy_put;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{
-    Command, GrantId, GrantPut, Micros, SecondPerson, ServerId, ServerPut, Upstream,
+    Command, GrantId, GrantPut, Micros, ServerId, ServerPut, TwoPersonMode, Upstream,
 };
 use tollbook_state::{CommandResult, State};
 
@@ -26,8 +26,8 @@ const ACTOR: &str = "trial";
 
 /// A running node and the sample server behind it.
 #[derive(Debug)]
-pub struct Trial {
-    pub running: Running,
+pub struct DevGateway {
+    pub running: ServingNode,
     pub sample: Sample,
     /// The sample server's id in the node.
     pub server: ServerId,
@@ -36,7 +36,7 @@ pub struct Trial {
 
 /// The ports of an earlier start, which are reused if they are still free; 0 means none.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct TrialPorts {
+pub struct DevPorts {
     /// The listener for MCP clients.
     pub data: u16,
     /// The admin listener.
@@ -47,7 +47,7 @@ pub struct TrialPorts {
 
 /// A grant with its token.
 #[derive(Debug)]
-pub struct Granted {
+pub struct DevGrant {
     pub id: GrantId,
     /// The token in plain text; the node stores only its hash.
     pub token: Token,
@@ -57,7 +57,7 @@ pub struct Granted {
 
 /// Why the development gateway could not be started or configured.
 #[derive(Debug, thiserror::Error)]
-pub enum TrialError {
+pub enum DevGatewayError {
     /// The node rejected a change.
     #[error("the node rejected `{what}`: {answer}")]
     Change {
@@ -79,19 +79,23 @@ pub enum TrialError {
     Sample(#[source] std::io::Error),
 }
 
-impl Trial {
+impl DevGateway {
     /// Starts the node and the sample server. A missing or empty data directory is initialized.
-    pub async fn start(dir: &Path, port: u16, start: StartOptions) -> Result<Self, TrialError> {
-        Self::start_with(dir, (port, TrialPorts::default()), start).await
+    pub async fn start(
+        dir: &Path,
+        port: u16,
+        start: StartOptions,
+    ) -> Result<Self, DevGatewayError> {
+        Self::start_with(dir, (port, DevPorts::default()), start).await
     }
 
     /// Like [`Self::start`]. A nonzero `port` overrides the directory's setting, which in turn
     /// overrides the `former` port.
     pub async fn start_with(
         dir: &Path,
-        (port, former): (u16, TrialPorts),
+        (port, former): (u16, DevPorts),
         start: StartOptions,
-    ) -> Result<Self, TrialError> {
+    ) -> Result<Self, DevGatewayError> {
         // Initialize only a missing or empty directory, so that a damaged one reports its error.
         let is_new = std::fs::read_dir(dir).map_or(true, |mut found| found.next().is_none());
         let dir = if is_new {
@@ -114,9 +118,9 @@ impl Trial {
         let tasks = TaskTracker::new();
         let listener = TcpListener::bind(("127.0.0.1", if_free(former.sample).await))
             .await
-            .map_err(TrialError::Sample)?;
-        let sample = Sample::start(listener, &tasks).map_err(TrialError::Sample)?;
-        let running = Running::start(dir, config, start).await?;
+            .map_err(DevGatewayError::Sample)?;
+        let sample = Sample::start(listener, &tasks).map_err(DevGatewayError::Sample)?;
+        let running = ServingNode::start(dir, config, start).await?;
         let mut trial = Self {
             running,
             sample,
@@ -135,11 +139,11 @@ impl Trial {
 
     /// Whether every change needs two-person approval.
     pub(crate) fn is_locked(&self) -> bool {
-        self.running.node.cluster.read(State::second_person) == SecondPerson::Everything
+        self.running.node.cluster.read(State::two_person) == TwoPersonMode::Everything
     }
 
     /// Adds a server, or moves it to `url`: the sample server may have another port than before.
-    pub async fn put_server(&self, name: &str, url: String) -> Result<ServerId, TrialError> {
+    pub async fn put_server(&self, name: &str, url: String) -> Result<ServerId, DevGatewayError> {
         self.put_server_with(name, url, Command::ServerPut).await
     }
 
@@ -149,7 +153,7 @@ impl Trial {
         name: &str,
         url: String,
         wrap: fn(ServerPut) -> Command,
-    ) -> Result<ServerId, TrialError> {
+    ) -> Result<ServerId, DevGatewayError> {
         let known = self.running.node.cluster.read(|state| {
             state
                 .server_by_name(name)
@@ -183,8 +187,8 @@ impl Trial {
     }
 
     /// Applies a policy.
-    pub async fn apply(&self, name: &str, text: &str) -> Result<(), TrialError> {
-        let policy = tollbook_policy::check(text).map_err(|_findings| TrialError::Policy {
+    pub async fn apply(&self, name: &str, text: &str) -> Result<(), DevGatewayError> {
+        let policy = tollbook_policy::check(text).map_err(|_findings| DevGatewayError::Policy {
             name: name.to_owned(),
         })?;
         self.put(
@@ -200,7 +204,7 @@ impl Trial {
         label: &str,
         server: ServerId,
         policy: Option<&str>,
-    ) -> Result<Granted, TrialError> {
+    ) -> Result<DevGrant, DevGatewayError> {
         self.grant_to(None, label, server, policy).await
     }
 
@@ -211,11 +215,12 @@ impl Trial {
         label: &str,
         server: ServerId,
         policy: Option<&str>,
-    ) -> Result<Granted, TrialError> {
-        let token = Token::generate(TokenClass::Grant).map_err(|error| TrialError::Change {
-            what: "grant",
-            answer: error.to_string(),
-        })?;
+    ) -> Result<DevGrant, DevGatewayError> {
+        let token =
+            Token::generate(TokenClass::Grant).map_err(|error| DevGatewayError::Change {
+                what: "grant",
+                answer: error.to_string(),
+            })?;
         let id = GrantId(token.id());
         let put = GrantPut {
             actor: ACTOR.to_owned(),
@@ -230,7 +235,7 @@ impl Trial {
             expected: 0,
         };
         self.put("grant", Command::GrantPut(put)).await?;
-        Ok(Granted {
+        Ok(DevGrant {
             id,
             token,
             endpoint: self.endpoint(server),
@@ -239,7 +244,7 @@ impl Trial {
 
     /// Makes this token's grant valid for another day, unless that needs approval. `None` if the
     /// grant is revoked or deleted, or now has another token.
-    pub async fn renew(&self, token: Token) -> Result<Option<Granted>, TrialError> {
+    pub async fn renew(&self, token: Token) -> Result<Option<DevGrant>, DevGatewayError> {
         let id = GrantId(token.id());
         let grant = self
             .running
@@ -266,7 +271,7 @@ impl Trial {
             self.put("grant", Command::GrantPut(put)).await?;
         }
         let endpoint = self.endpoint(grant.server);
-        Ok(Some(Granted {
+        Ok(Some(DevGrant {
             id,
             token,
             endpoint,
@@ -274,8 +279,8 @@ impl Trial {
     }
 
     /// The ports that are in use.
-    pub fn ports(&self) -> TrialPorts {
-        TrialPorts {
+    pub fn ports(&self) -> DevPorts {
+        DevPorts {
             data: self.running.data.port(),
             admin: self.running.admin.port(),
             sample: self.sample.address().port(),
@@ -283,7 +288,7 @@ impl Trial {
     }
 
     /// Revokes a grant.
-    pub async fn revoke(&self, grant: GrantId) -> Result<(), TrialError> {
+    pub async fn revoke(&self, grant: GrantId) -> Result<(), DevGatewayError> {
         let revoke = Command::GrantRevoke {
             actor: ACTOR.to_owned(),
             grant,
@@ -311,7 +316,7 @@ impl Trial {
         Micros(
             self.running
                 .node
-                .gate
+                .gateway
                 .clock
                 .wall()
                 .0
@@ -319,23 +324,23 @@ impl Trial {
         )
     }
 
-    async fn put(&self, what: &'static str, command: Command) -> Result<(), TrialError> {
+    async fn put(&self, what: &'static str, command: Command) -> Result<(), DevGatewayError> {
         let cluster = &self.running.node.cluster;
         if cluster.read(|state| state.needs_approval(&command)) {
             let answer = "the change needs two-person approval; pass another `--dir`, or start \
                 this one with `tollbook serve` and run `tollbook two-person never`";
-            return Err(TrialError::Change {
+            return Err(DevGatewayError::Change {
                 what,
                 answer: answer.to_owned(),
             });
         }
         match cluster.commit(&command).await {
             Ok(CommandResult::Put { .. }) => Ok(()),
-            Ok(other) => Err(TrialError::Change {
+            Ok(other) => Err(DevGatewayError::Change {
                 what,
                 answer: format!("{other:?}"),
             }),
-            Err(error) => Err(TrialError::Change {
+            Err(error) => Err(DevGatewayError::Change {
                 what,
                 answer: error.to_string(),
             }),

@@ -3,15 +3,15 @@
 
 pub mod backup;
 mod browser;
-mod call_story;
+mod call_details;
 pub mod client;
 pub mod commands;
 mod connect;
 pub mod demo;
 pub mod dev;
 pub mod dev_gateway;
-mod dev_scene;
 pub mod load;
 pub mod sample;
+mod sample_workload;
 pub mod serve;
 mod text;

@@ -37,11 +37,13 @@ use self::clock::SECOND;
 pub(crate) use self::connection::ConnectionReuse;
 use self::plan::LoadPlan;
 pub(crate) use self::plan::Pace;
-use self::probe::Contact;
 pub(crate) use self::probe::LoadCall;
-use self::report::{FORM, Figures, Generator, LoadReport, Measured, SeenFault, Setup, SliceReport};
+use self::probe::ProbedEndpoint;
+use self::report::{
+    EndpointResults, FORM, Generator, LoadReport, LoadSummary, SeenFault, Setup, SliceReport,
+};
 use self::requests::CALLS_MAX;
-use self::run::{Hand, LoadRun, Site};
+use self::run::{LoadEndpoint, LoadRun, LoadThread};
 use self::stats::LoadTally;
 
 /// The default number of connections in a closed-loop run.
@@ -59,7 +61,7 @@ pub(crate) struct BearerHeader(HeaderValue);
 
 /// The settings of a load test.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct LoadOptions {
     /// The URL and token of one endpoint, or of the direct server and the gateway.
     pub(crate) endpoints: Vec<(String, Option<BearerHeader>)>,
     pub(crate) call: LoadCall,
@@ -75,7 +77,7 @@ pub(crate) struct Asked {
 
 /// A progress event of a run.
 #[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum LoadProgress {
     /// The run is starting: the tool or method, whether it was chosen automatically, and each
     /// endpoint's URL and revision.
     Begins {
@@ -171,8 +173,8 @@ impl BearerHeader {
 
 /// Measures until the time is over or a stop signal arrives. A second signal ends it immediately.
 pub(crate) async fn run(
-    asked: &Asked,
-    tell: &mut dyn FnMut(&News),
+    asked: &LoadOptions,
+    tell: &mut dyn FnMut(&LoadProgress),
 ) -> Result<LoadReport, LoadTestError> {
     let mut signal = StopSignal::in_terminal()?;
     let sites = tokio::select! {
@@ -195,9 +197,9 @@ pub(crate) async fn run(
 /// since its start.
 async fn watch(
     run: &LoadRun,
-    hands: &[Hand],
+    hands: &[LoadThread],
     signal: &mut StopSignal,
-    tell: &mut dyn FnMut(&News),
+    tell: &mut dyn FnMut(&LoadProgress),
 ) -> Option<u64> {
     let mut stopped = None;
     let ended = async {
@@ -224,7 +226,7 @@ async fn watch(
     stopped.filter(|at| *at < run.length())
 }
 
-fn goes(run: &LoadRun, tell: &mut dyn FnMut(&News)) {
+fn goes(run: &LoadRun, tell: &mut dyn FnMut(&LoadProgress)) {
     if !run.has_begun() {
         return;
     }
@@ -233,7 +235,7 @@ fn goes(run: &LoadRun, tell: &mut dyn FnMut(&News)) {
     // Latencies mixed from two endpoints are meaningless.
     let is_one = run.sites().len() == 1;
     let millis = |us: Option<f64>| us.filter(|_| is_one).map(|us| us / 1_000.0);
-    tell(&News::Goes {
+    tell(&LoadProgress::Goes {
         seconds: at as f64 / SECOND as f64,
         of: run.length() as f64 / SECOND as f64,
         per_second: recent.right as f64 / NEWS_EVERY.as_secs_f64(),
@@ -244,10 +246,13 @@ fn goes(run: &LoadRun, tell: &mut dyn FnMut(&News)) {
 }
 
 /// Probes the endpoints, and makes one call to each.
-async fn prepare(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Vec<Site>, LoadTestError> {
+async fn prepare(
+    asked: &LoadOptions,
+    tell: &mut dyn FnMut(&LoadProgress),
+) -> Result<Vec<LoadEndpoint>, LoadTestError> {
     let mut contacts = Vec::new();
     for (url, token) in &asked.endpoints {
-        let contact = Contact::make(url, token.clone(), asked.revision, asked.within);
+        let contact = ProbedEndpoint::make(url, token.clone(), asked.revision, asked.within);
         contacts.push(contact.await?);
     }
     // Choose from the last endpoint's tools, because a gateway lists only those that it allows.
@@ -255,8 +260,8 @@ async fn prepare(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Vec<Site>
         .last()
         .ok_or(LoadTestError::Url(TargetError::Scheme))?;
     let chosen = chooses.choose(&asked.call)?;
-    let server = |one: &Contact| (one.place.shown(), one.speech.revision.name().to_owned());
-    tell(&News::Begins {
+    let server = |one: &ProbedEndpoint| (one.place.shown(), one.speech.revision.name().to_owned());
+    tell(&LoadProgress::Begins {
         called: chosen.name().to_owned(),
         is_tool: chosen.is_tool(),
         is_our_choice: chosen.is_our_choice,
@@ -272,7 +277,7 @@ async fn prepare(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Vec<Site>
         let template = contact.template(&chosen, asked.call.bytes);
         let took = contact.try_once(&template, &asked.call, asked.within);
         let (lines_at_first, lines_max) = lines(asked, took.await?);
-        sites.push(Site {
+        sites.push(LoadEndpoint {
             template,
             plan,
             lines_at_first,
@@ -288,7 +293,7 @@ async fn prepare(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Vec<Site>
 }
 
 /// The initial and maximum number of connections, given that one call took `took` nanoseconds.
-fn lines(asked: &Asked, took: u64) -> (usize, usize) {
+fn lines(asked: &LoadOptions, took: u64) -> (usize, usize) {
     let Some(rate) = asked.pace.most() else {
         let lines = asked.connections.unwrap_or(LINES).max(asked.threads);
         return (lines, lines);
@@ -306,14 +311,14 @@ fn lines(asked: &Asked, took: u64) -> (usize, usize) {
 }
 
 fn report(
-    asked: &Asked,
+    asked: &LoadOptions,
     run: &Arc<LoadRun>,
     begun: String,
     stopped: Option<u64>,
     busy: f64,
 ) -> LoadReport {
     let ended = stopped.unwrap_or_else(|| run.length());
-    let mut behind = histogram::Times::default();
+    let mut behind = histogram::LatencyHistogram::default();
     let mut endpoints = Vec::new();
     let names: &[Option<&str>] = match run.sites() {
         [_] => &[None],
@@ -355,7 +360,12 @@ fn report(
     }
 }
 
-fn measured(site: &Site, name: Option<&str>, tally: &LoadTally, ended: u64) -> Measured {
+fn measured(
+    site: &LoadEndpoint,
+    name: Option<&str>,
+    tally: &LoadTally,
+    ended: u64,
+) -> EndpointResults {
     let seconds = |nanos: u64| nanos as f64 / SECOND as f64;
     let slices = site.plan.slices().zip(&tally.slices);
     let slices = slices.filter(|((begin, ..), _)| *begin < ended);
@@ -378,13 +388,13 @@ fn measured(site: &Site, name: Option<&str>, tally: &LoadTally, ended: u64) -> M
         words: met.words.clone(),
         calls: met.calls,
     });
-    Measured {
+    EndpointResults {
         name: name.map(str::to_owned),
         url: site.contact.place.shown(),
         server: site.contact.server.clone(),
         revision: site.contact.speech.revision.name().to_owned(),
         called: site.called.clone(),
-        total: Figures::of(&slices),
+        total: LoadSummary::of(&slices),
         faults: seen.collect(),
         connections: tally.lines,
         answer_bytes: tally.bytes,

@@ -18,7 +18,7 @@ use tracing::Level;
 
 use tollbook_control::cluster::bootstrap::{self, BootstrapError};
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_control::node::{NodeError, Running, StartOptions};
+use tollbook_control::node::{NodeError, ServingNode, StartOptions};
 use tollbook_control::reload::Reloader;
 use tollbook_upstream::clock::Clock;
 
@@ -101,7 +101,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
         start.on_frames = Some(report_frames(&path)?);
     }
     let running = tokio::select! {
-        running = Running::start(dir, config, start) => running?,
+        running = ServingNode::start(dir, config, start) => running?,
         // Nothing was served yet; what was replayed is replayed again at the next start.
         () = stop.wait() => return Ok(()),
     };
@@ -114,7 +114,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
     );
     say(Level::INFO, &ready);
     systemd::ready(&ready);
-    let stopping = &node.gate.health.stopping;
+    let stopping = &node.gateway.health.stopping;
     tokio::select! {
         () = stop.wait() => {
             say(Level::INFO, "stopping: accepting no new calls; waiting for in-flight calls");
@@ -129,7 +129,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
     systemd::stopping();
     running.stop().await;
     log.repeats.summarise();
-    if node.gate.health.has_failed() {
+    if node.gateway.health.has_failed() {
         Err(ServeError::Failed)
     } else {
         Ok(())

@@ -3,7 +3,7 @@
 mod binary;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_demo_shows_each_verdict_and_a_book_that_verifies() {
+async fn the_demo_shows_each_decision_and_an_audit_log_that_verifies() {
     let mut shown = String::new();
     let mut show = |line: &str| {
         println!("{line}");
@@ -29,7 +29,7 @@ async fn the_demo_shows_each_verdict_and_a_book_that_verifies() {
 
 /// The demo starts three node processes from its own binary.
 #[test]
-fn the_demo_of_three_nodes_ends_with_one_book() {
+fn the_demo_of_three_nodes_ends_with_identical_audit_logs() {
     let done = std::process::Command::new(binary::path())
         .args(["demo", "--nodes", "3"])
         .output()

@@ -13,11 +13,11 @@ pub(crate) struct EntryUrl<'a> {
     /// The host with its port, if it has one.
     pub(crate) host_and_port: &'a str,
     /// The secrets in the URL, from left to right.
-    pub(crate) secrets: Vec<InAddress<'a>>,
+    pub(crate) secrets: Vec<UrlSecret<'a>>,
 }
 
 /// A secret in a URL.
-pub(crate) struct InAddress<'a> {
+pub(crate) struct UrlSecret<'a> {
     /// `user`, `path` or `query.NAME`.
     pub(crate) at: String,
     /// Its byte range in the text that was parsed.
@@ -34,7 +34,7 @@ impl<'a> EntryUrl<'a> {
         let (mut secrets, mut at) = (Vec::new(), text.len() - after.len());
         let mut add = |name: String, at: usize, value: &'a str| {
             let place = at..at + value.len();
-            secrets.push(InAddress {
+            secrets.push(UrlSecret {
                 at: name,
                 place,
                 value,

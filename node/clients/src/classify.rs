@@ -4,12 +4,16 @@ use std::collections::HashSet;
 
 use crate::address::EntryUrl;
 use crate::client::Client;
-use crate::entry::{Does, EntryTransport, Move, OpenSecret, SkipReason, TemplatePiece};
+use crate::entry::{
+    EntryTransport, ImportAction, Move, PlaintextSecret, SkipReason, TemplatePiece,
+};
 use crate::error::SyntaxFault;
 use crate::limits::NAME_CHARS_MAX;
 use crate::search::EntrySearch;
 use crate::secret::Secret;
-use crate::sensitive::{bare, is_placeholder, is_reference, is_secret, open_part, parted};
+use crate::sensitive::{
+    bare, is_placeholder, is_reference, is_secret, plaintext_part, split_auth_scheme,
+};
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 
 /// The fields that may hold a server's URL, in order of precedence.
@@ -22,21 +26,21 @@ struct HttpEntry<'t> {
     address: Option<EntryUrl<'t>>,
     headers: Vec<(&'t str, &'t str)>,
     /// Secrets in fields that the client does not use.
-    unused: Vec<OpenSecret>,
+    unused: Vec<PlaintextSecret>,
     /// Secrets in a second URL field, which is removed when the entry is imported.
-    passed_over: Vec<OpenSecret>,
+    passed_over: Vec<PlaintextSecret>,
     names_variables: bool,
     transport: EntryTransport,
 }
 
 /// Returns the entry's import action and its plaintext secrets. `gates` has the gateway's hosts.
-pub(crate) fn judge(
+pub(crate) fn classify_entry(
     client: Client,
     entry: &TreeMember<'_>,
-    gates: &[&str],
-) -> Result<(Does, Vec<OpenSecret>), SyntaxFault> {
-    let (does, mut secrets) = by_known_members(client, entry, gates)?;
-    let mut rest = EntrySearch::new(client, gates);
+    gateways: &[&str],
+) -> Result<(ImportAction, Vec<PlaintextSecret>), SyntaxFault> {
+    let (does, mut secrets) = by_known_members(client, entry, gateways)?;
+    let mut rest = EntrySearch::new(client, gateways);
     rest.sweep("", "", &entry.node);
     // Deduplicate: a secret in a URL is already listed under its URL part, not its field.
     let places: HashSet<&str> = secrets.iter().map(|secret| &*secret.at).collect();
@@ -55,33 +59,35 @@ pub(crate) fn judge(
 fn by_known_members(
     client: Client,
     entry: &TreeMember<'_>,
-    gates: &[&str],
-) -> Result<(Does, Vec<OpenSecret>), SyntaxFault> {
+    gateways: &[&str],
+) -> Result<(ImportAction, Vec<PlaintextSecret>), SyntaxFault> {
     entry.object()?;
-    let mut search = EntrySearch::new(client, gates);
+    let mut search = EntrySearch::new(client, gateways);
     let Some(address) = address_of(&entry.node)? else {
-        search.program(&entry.node)?;
-        let why = if search.meets_gate {
-            SkipReason::BehindGate
+        search.executable(&entry.node)?;
+        let why = if search.meets_gateway {
+            SkipReason::BehindGateway
         } else {
-            SkipReason::Program
+            SkipReason::Executable
         };
-        return Ok((Does::List(why), search.found));
+        return Ok((ImportAction::List(why), search.found));
     };
     search.settings(&entry.node)?;
     let http = HttpEntry::read(client, &entry.node, address)?;
-    let is_gate = http
+    let is_gateway = http
         .address
         .as_ref()
-        .is_some_and(|address| address.is_one_of(gates));
-    let why = http.why(is_gate);
-    let mut secrets = http.open(is_gate, why.is_none());
+        .is_some_and(|address| address.is_one_of(gateways));
+    let why = http.why(is_gateway);
+    let mut secrets = http.open(is_gateway, why.is_none());
     secrets.extend(search.found);
     let does = match why {
-        _ if secrets.is_empty() => Does::List(why.unwrap_or(SkipReason::NoCredential)),
-        Some(why) => Does::List(why),
-        None if !secrets.iter().any(|secret| secret.moves) => Does::List(SkipReason::NoCredential),
-        None => Does::Move(http.moved(&entry.name)),
+        _ if secrets.is_empty() => ImportAction::List(why.unwrap_or(SkipReason::NoCredential)),
+        Some(why) => ImportAction::List(why),
+        None if !secrets.iter().any(|secret| secret.moves) => {
+            ImportAction::List(SkipReason::NoCredential)
+        }
+        None => ImportAction::Move(http.moved(&entry.name)),
     };
     Ok((does, secrets))
 }
@@ -159,7 +165,7 @@ impl<'t> HttpEntry<'t> {
     }
 
     /// Why the entry is skipped. `None` if it is imported, provided that it has a secret.
-    fn why(&self, is_gate: bool) -> Option<SkipReason> {
+    fn why(&self, is_gateway: bool) -> Option<SkipReason> {
         let values = || {
             let secrets = self.address.iter().flat_map(|address| &address.secrets);
             let headers = self
@@ -181,8 +187,8 @@ impl<'t> HttpEntry<'t> {
             || self.headers.iter().any(|(_, value)| refers(value));
         let is_user = |address: &EntryUrl<'_>| address.secrets.iter().any(|one| one.at == "user");
         let address = self.address.as_ref();
-        if is_gate {
-            Some(SkipReason::BehindGate)
+        if is_gateway {
+            Some(SkipReason::BehindGateway)
         } else if self.client == Client::ClaudeDesktop || !self.unused.is_empty() {
             Some(SkipReason::Ignored)
         } else if address.is_some_and(is_user) {
@@ -201,8 +207,8 @@ impl<'t> HttpEntry<'t> {
     }
 
     /// The plaintext secrets in the URL, the headers and the fields that the client ignores.
-    fn open(&self, is_gate: bool, moves: bool) -> Vec<OpenSecret> {
-        let address = self.address.iter().filter(|_| !is_gate);
+    fn open(&self, is_gateway: bool, moves: bool) -> Vec<PlaintextSecret> {
+        let address = self.address.iter().filter(|_| !is_gateway);
         let address = address.flat_map(|address| &address.secrets);
         let address = address.map(|one| (one.at.clone(), one.value));
         let headers = self
@@ -211,11 +217,11 @@ impl<'t> HttpEntry<'t> {
             .filter(|(name, value)| is_secret(name, value));
         let headers = headers.map(|(name, value)| (format!("headers.{name}"), *value));
         let open = address.chain(headers).filter_map(|(at, value)| {
-            let value = Secret::new(open_part(self.client, value)?);
-            Some(OpenSecret { at, value, moves })
+            let value = Secret::new(plaintext_part(self.client, value)?);
+            Some(PlaintextSecret { at, value, moves })
         });
         let passed_over = self.passed_over.iter().cloned();
-        let passed_over = passed_over.map(|secret| OpenSecret { moves, ..secret });
+        let passed_over = passed_over.map(|secret| PlaintextSecret { moves, ..secret });
         open.chain(passed_over)
             .chain(self.unused.iter().cloned())
             .collect()
@@ -237,7 +243,7 @@ impl<'t> HttpEntry<'t> {
         for (name, value) in &self.headers {
             let mut said = Vec::new();
             if is_secret(name, value) {
-                let (scheme, secret) = parted(value);
+                let (scheme, secret) = split_auth_scheme(value);
                 said.extend(scheme.map(|scheme| TemplatePiece::Plain(format!("{scheme} "))));
                 said.push(server.store(&name.to_ascii_lowercase(), secret));
             } else {

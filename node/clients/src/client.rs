@@ -233,7 +233,7 @@ impl Client {
 
     /// Whether it accepts trailing commas. Clients that parse with JavaScript's built-in JSON
     /// parser do not.
-    pub(crate) fn takes_comma_at_end(self) -> bool {
+    pub(crate) fn accepts_trailing_comma(self) -> bool {
         match self {
             Self::ClaudeCode | Self::ClaudeDesktop | Self::Cline | Self::Gemini => false,
             Self::Codex

@@ -12,23 +12,23 @@ pub(crate) use self::json::{question, quoted};
 
 /// How a client reaches one server through the gateway, and where it finds its token.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GateLink {
+pub struct GatewayLink {
     /// The server's endpoint on the gateway.
     pub endpoint: String,
     /// The variable that holds the grant's token, for clients that can read one. [`variable`] makes
     /// its name.
     pub variable: String,
     /// The path of `tollbook`, for clients that cannot: these start `tollbook connect`.
-    pub program: String,
+    pub executable: String,
     /// The file that holds the grant's token, for the same clients.
     pub token_file: String,
 }
 
 /// An entry to rewrite, with the server's name on the gateway and its link.
-pub(crate) struct Moved<'t, 'a> {
+pub(crate) struct EntryRewrite<'t, 'a> {
     pub(crate) entry: &'t TreeMember<'a>,
     pub(crate) name: &'t str,
-    pub(crate) link: GateLink,
+    pub(crate) link: GatewayLink,
 }
 
 /// Replaces a byte range of the text.
@@ -59,7 +59,7 @@ pub(crate) fn prompt(server: &str) -> String {
 }
 
 /// What the client sends as `Authorization`.
-pub(crate) fn authorization(client: Client, server: &str, link: &GateLink) -> String {
+pub(crate) fn authorization(client: Client, server: &str, link: &GatewayLink) -> String {
     match client.reference() {
         TokenReference::Variable(before, after) => {
             format!("Bearer {before}{}{after}", link.variable)
@@ -71,7 +71,7 @@ pub(crate) fn authorization(client: Client, server: &str, link: &GateLink) -> St
 }
 
 /// The arguments for `tollbook connect`, as a JSON array.
-pub(crate) fn arguments(link: &GateLink) -> String {
+pub(crate) fn arguments(link: &GatewayLink) -> String {
     let arguments = ["connect", &link.endpoint, "--token-file", &link.token_file];
     format!("[{}]", arguments.map(quoted).join(", "))
 }
@@ -81,7 +81,7 @@ pub(crate) fn edit(
     client: Client,
     text: &str,
     root: &TreeNode<'_>,
-    moved: &[Moved<'_, '_>],
+    moved: &[EntryRewrite<'_, '_>],
 ) -> Zeroizing<String> {
     let mut changes = Vec::new();
     for one in moved {

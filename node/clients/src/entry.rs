@@ -12,14 +12,14 @@ pub struct ServerEntry {
     /// The line on which it begins.
     pub line: usize,
     /// The planned action.
-    pub does: Does,
+    pub does: ImportAction,
     /// Its plaintext secrets. Report their locations, and never print the values.
-    pub secrets: Vec<OpenSecret>,
+    pub secrets: Vec<PlaintextSecret>,
 }
 
 /// The action that an import takes for an entry.
 #[derive(Clone, Debug)]
-pub enum Does {
+pub enum ImportAction {
     /// The entry is left unchanged, and listed with the reason.
     List(SkipReason),
     /// The server is added to the gateway, and the entry is rewritten to point there.
@@ -30,7 +30,7 @@ pub enum Does {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipReason {
     /// It already points to the gateway.
-    BehindGate,
+    BehindGateway,
     /// The client does not use the entry as it is written.
     Ignored,
     /// It needs no secret: a public server, or one where the client signs in itself.
@@ -38,7 +38,7 @@ pub enum SkipReason {
     /// The secret is still a placeholder.
     Placeholder,
     /// It is a stdio server, which runs on the user's machine.
-    Program,
+    Executable,
     /// The server runs on this machine, where the gateway cannot reach it.
     ThisMachine,
     /// The URL has a user name and password, which no client sends.
@@ -49,7 +49,7 @@ pub enum SkipReason {
 
 /// A plaintext secret in a client's file.
 #[derive(Clone, Debug)]
-pub struct OpenSecret {
+pub struct PlaintextSecret {
     /// Where in the entry: `headers.Authorization`, `query.apiKey`, `args.2`.
     pub at: String,
     /// The secret, as the file has it.
@@ -96,11 +96,11 @@ impl SkipReason {
     /// The word that commands print: `no_credential`.
     pub fn word(self) -> &'static str {
         match self {
-            Self::BehindGate => "behind_gate",
+            Self::BehindGateway => "behind_gate",
             Self::Ignored => "ignored",
             Self::NoCredential => "no_credential",
             Self::Placeholder => "placeholder",
-            Self::Program => "program",
+            Self::Executable => "program",
             Self::ThisMachine => "this_machine",
             Self::UserInAddress => "user_in_address",
             Self::Variable => "variable",

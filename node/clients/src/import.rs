@@ -5,10 +5,10 @@ use std::fmt;
 
 use zeroize::Zeroizing;
 
-use crate::classify::judge;
+use crate::classify::classify_entry;
 use crate::client::Client;
-use crate::edit::{self, GateLink, Moved};
-use crate::entry::{Does, Move, OpenSecret, ServerEntry, SkipReason};
+use crate::edit::{self, EntryRewrite, GatewayLink};
+use crate::entry::{ImportAction, Move, PlaintextSecret, ServerEntry, SkipReason};
 use crate::error::{FileFault, ReadError, SyntaxFault};
 use crate::json;
 use crate::search::EntrySearch;
@@ -27,7 +27,7 @@ pub struct Import<'a> {
     root: Option<TreeNode<'a>>,
     entries: Vec<ServerEntry>,
     in_comments: Vec<CommentSecret>,
-    elsewhere: Vec<OpenSecret>,
+    elsewhere: Vec<PlaintextSecret>,
 }
 
 /// A plaintext secret in a comment. An import reports it, but does not remove it.
@@ -43,11 +43,11 @@ pub struct CommentSecret {
 ///
 /// A file that is invalid or ambiguous is rejected as a whole, because the effect of an edit would
 /// be unpredictable. An empty file has no entries.
-pub fn read<'a>(client: Client, text: &'a str, gates: &[&str]) -> Result<Import<'a>, ReadError> {
-    parse(client, text, gates).map_err(|broken| broken.in_text(text))
+pub fn read<'a>(client: Client, text: &'a str, gateways: &[&str]) -> Result<Import<'a>, ReadError> {
+    parse(client, text, gateways).map_err(|broken| broken.in_text(text))
 }
 
-fn parse<'a>(client: Client, text: &'a str, gates: &[&str]) -> Result<Import<'a>, SyntaxFault> {
+fn parse<'a>(client: Client, text: &'a str, gateways: &[&str]) -> Result<Import<'a>, SyntaxFault> {
     let mut import = Import {
         client,
         text,
@@ -63,7 +63,10 @@ fn parse<'a>(client: Client, text: &'a str, gates: &[&str]) -> Result<Import<'a>
         (toml::parse(text)?, toml::comments(text))
     } else {
         let parsed = json::parse(text)?;
-        if let Some(at) = parsed.comma_at_end.filter(|_| !client.takes_comma_at_end()) {
+        if let Some(at) = parsed
+            .comma_at_end
+            .filter(|_| !client.accepts_trailing_comma())
+        {
             let cause = FileFault::CommaAtEnd { client };
             return Err(SyntaxFault { at, cause });
         }
@@ -72,15 +75,15 @@ fn parse<'a>(client: Client, text: &'a str, gates: &[&str]) -> Result<Import<'a>
     let lines = Lines::of(text);
     let mut rest = RemainingFields {
         client,
-        gates,
+        gateways,
         lines: &lines,
         read: HashSet::new(),
         entries: Vec::new(),
-        search: EntrySearch::new(client, gates),
+        search: EntrySearch::new(client, gateways),
     };
     for (at, entry) in servers(client, &root)? {
         rest.read.insert(entry.start);
-        let (does, secrets) = judge(client, entry, gates)?;
+        let (does, secrets) = classify_entry(client, entry, gateways)?;
         import.entries.push(ServerEntry {
             at,
             line: lines.line(entry.start),
@@ -122,8 +125,8 @@ impl Import<'_> {
         self.entries
             .iter_mut()
             .filter_map(|entry| match &mut entry.does {
-                Does::Move(server) => Some(server),
-                Does::List(_) => None,
+                ImportAction::Move(server) => Some(server),
+                ImportAction::List(_) => None,
             })
     }
 
@@ -152,7 +155,7 @@ impl Import<'_> {
     }
 
     /// Secrets outside of the entries of servers, each with its path in the file.
-    pub fn elsewhere(&self) -> &[OpenSecret] {
+    pub fn elsewhere(&self) -> &[PlaintextSecret] {
         &self.elsewhere
     }
 
@@ -175,7 +178,7 @@ impl Import<'_> {
     }
 
     /// Whether the file has any plaintext secret.
-    pub fn lies_open(&self) -> bool {
+    pub fn has_plaintext_secret(&self) -> bool {
         let mut entries = self.entries.iter();
         !self.in_comments.is_empty()
             || !self.elsewhere.is_empty()
@@ -189,19 +192,19 @@ impl Import<'_> {
     /// the file must not be replaced.
     pub fn edit(
         &self,
-        mut links: impl FnMut(&Move) -> Option<GateLink>,
+        mut links: impl FnMut(&Move) -> Option<GatewayLink>,
     ) -> Result<Zeroizing<String>, ReadError> {
         let Some(root) = &self.root else {
             return Ok(Zeroizing::new(self.text.to_owned()));
         };
         let found = servers(self.client, root).map_err(|broken| broken.in_text(self.text))?;
         let mut moved = Vec::new();
-        for ((_, entry), judged) in found.into_iter().zip(&self.entries) {
-            if let Does::Move(server) = &judged.does
+        for ((_, entry), evaluated) in found.into_iter().zip(&self.entries) {
+            if let ImportAction::Move(server) = &evaluated.does
                 && let Some(link) = links(server)
             {
                 let name = server.name();
-                moved.push(Moved { entry, name, link });
+                moved.push(EntryRewrite { entry, name, link });
             }
         }
         let edited = edit::edit(self.client, self.text, root, &moved);
@@ -232,7 +235,7 @@ impl fmt::Debug for Import<'_> {
 /// and searches all other fields for secrets.
 struct RemainingFields<'r> {
     client: Client,
-    gates: &'r [&'r str],
+    gateways: &'r [&'r str],
     lines: &'r Lines,
     /// The offsets of the client's own entries.
     read: HashSet<usize>,
@@ -251,13 +254,13 @@ impl RemainingFields<'_> {
             }
             path.push(&member.name);
             if (is_section || (is_mcp && is_server(&member.node)))
-                && let Ok((_, mut secrets)) = judge(self.client, member, self.gates)
+                && let Ok((_, mut secrets)) = classify_entry(self.client, member, self.gateways)
             {
                 secrets.iter_mut().for_each(|secret| secret.moves = false);
                 self.entries.push(ServerEntry {
                     at: path.iter().copied().map(str::to_owned).collect(),
                     line: self.lines.line(member.start),
-                    does: Does::List(SkipReason::Ignored),
+                    does: ImportAction::List(SkipReason::Ignored),
                     secrets,
                 });
             } else if member.node.members().is_empty() {
@@ -317,7 +320,7 @@ fn part_names(entries: &mut [ServerEntry]) {
     let mut taken = HashSet::new();
     let mut numbers: HashMap<String, usize> = HashMap::new();
     for entry in entries {
-        let Does::Move(server) = &mut entry.does else {
+        let ImportAction::Move(server) = &mut entry.does else {
             continue;
         };
         let wanted = server.name().to_owned();

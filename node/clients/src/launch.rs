@@ -51,7 +51,7 @@ pub(crate) struct Launch<'t> {
 }
 
 /// The name of an executable without its folder and extension, in lower case.
-fn program(word: &str) -> String {
+fn executable(word: &str) -> String {
     let name = word
         .rsplit(['/', '\\'])
         .next()
@@ -98,11 +98,11 @@ impl<'t> Launch<'t> {
         // not on this machine.
         let outside = words
             .iter()
-            .take_while(|word| !matches!(&*program(word), "docker" | "podman"));
+            .take_while(|word| !matches!(&*executable(word), "docker" | "podman"));
         let uses_shell =
             outside
                 .zip(words.iter().skip(1))
-                .any(|(word, next)| match &*program(word) {
+                .any(|(word, next)| match &*executable(word) {
                     "cmd" => has_operator,
                     name => {
                         SHELLS.contains(&name)
@@ -112,7 +112,7 @@ impl<'t> Launch<'t> {
                 });
         let downloads = words
             .iter()
-            .any(|word| DOWNLOADS.contains(&&*program(word)));
+            .any(|word| DOWNLOADS.contains(&&*executable(word)));
         Self {
             runs_download: uses_shell && downloads,
             uses_shell,
@@ -123,13 +123,18 @@ impl<'t> Launch<'t> {
     /// Whether it is `tollbook connect`.
     pub(crate) fn is_tollbook(&self) -> bool {
         let mut pairs = self.words.iter().zip(self.words.iter().skip(1));
-        pairs.any(|(word, next)| program(word) == "tollbook" && *next == "connect")
+        pairs.any(|(word, next)| executable(word) == "tollbook" && *next == "connect")
     }
 
     /// The URL that a bridge connects to.
     pub(crate) fn remote(&self) -> Option<&'t str> {
         let is_bridge = |word: &str| {
-            BRIDGES.contains(&program(word).split(['@', '=']).next().unwrap_or_default())
+            BRIDGES.contains(
+                &executable(word)
+                    .split(['@', '='])
+                    .next()
+                    .unwrap_or_default(),
+            )
         };
         let mut after = self.words.iter().skip_while(|word| !is_bridge(word));
         // With this option, a bridge serves a local stdio server.
@@ -157,7 +162,7 @@ impl<'t> Launch<'t> {
         let mut found = Vec::new();
         while let Some(word) = words.next() {
             let mut then = |verbs: &str| words.next_if(|next| is_among(next, verbs)).is_some();
-            let package = match &*program(word) {
+            let package = match &*executable(word) {
                 "npx" | "bunx" | "pnpx" => {
                     operand(&mut words, "-p --package", NODE_VALUES).and_then(npm)
                 }
@@ -183,7 +188,7 @@ impl<'t> Launch<'t> {
 /// The first operand of `mcp-proxy`: the URL that it connects to, or the command that it starts.
 fn proxy_target<'t>(words: impl Iterator<Item = &'t str>) -> Option<&'t str> {
     let mut words = words
-        .skip_while(|word| program(word).starts_with("mcp-proxy"))
+        .skip_while(|word| executable(word).starts_with("mcp-proxy"))
         .peekable();
     loop {
         let word = words.next()?;

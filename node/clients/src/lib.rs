@@ -51,8 +51,10 @@ mod tree;
 
 pub use self::check::{CheckContext, ClientFinding, ClientRisk};
 pub use self::client::{Client, Folders, System, UnknownClient};
-pub use self::edit::{GateLink, variable};
-pub use self::entry::{Does, EntryTransport, Move, OpenSecret, ServerEntry, SkipReason};
+pub use self::edit::{GatewayLink, variable};
+pub use self::entry::{
+    EntryTransport, ImportAction, Move, PlaintextSecret, ServerEntry, SkipReason,
+};
 pub use self::error::{FileFault, ReadError};
 pub use self::import::{CommentSecret, Import, read};
 pub use self::secret::Secret;

@@ -4,11 +4,11 @@ use zeroize::Zeroizing;
 
 use crate::address::EntryUrl;
 use crate::client::Client;
-use crate::entry::OpenSecret;
+use crate::entry::PlaintextSecret;
 use crate::error::SyntaxFault;
 use crate::json;
 use crate::secret::Secret;
-use crate::sensitive::{detected, is_key_file, is_secret, is_secret_name, open_part};
+use crate::sensitive::{detected, is_key_file, is_secret, is_secret_name, plaintext_part};
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 
 /// Fields of any entry that may hold secrets, besides the headers and the URL.
@@ -21,27 +21,27 @@ const NESTING_MAX: u8 = 3;
 pub(crate) struct EntrySearch<'t> {
     client: Client,
     /// The gateway's hosts. Its URLs contain an ID, which is not a secret.
-    gates: &'t [&'t str],
+    gateways: &'t [&'t str],
     /// The plaintext secrets found. An import moves none of them.
-    pub(crate) found: Vec<OpenSecret>,
+    pub(crate) found: Vec<PlaintextSecret>,
     /// Whether a URL points to the gateway.
-    pub(crate) meets_gate: bool,
+    pub(crate) meets_gateway: bool,
     nesting: u8,
 }
 
 impl<'t> EntrySearch<'t> {
-    pub(crate) fn new(client: Client, gates: &'t [&'t str]) -> Self {
+    pub(crate) fn new(client: Client, gateways: &'t [&'t str]) -> Self {
         Self {
             client,
-            gates,
+            gateways,
             found: Vec::new(),
-            meets_gate: false,
+            meets_gateway: false,
             nesting: 0,
         }
     }
 
     /// Searches the entry of a stdio server.
-    pub(crate) fn program(&mut self, entry: &TreeNode<'_>) -> Result<(), SyntaxFault> {
+    pub(crate) fn executable(&mut self, entry: &TreeNode<'_>) -> Result<(), SyntaxFault> {
         // Older Zed versions have the command, arguments and variables in one field.
         let command = entry.member("command").map(|member| &member.node);
         let command = command.filter(|node| matches!(node.value, TreeValue::Object(_)));
@@ -114,8 +114,8 @@ impl<'t> EntrySearch<'t> {
         let Some(address) = EntryUrl::find(text) else {
             return;
         };
-        if address.is_one_of(self.gates) {
-            self.meets_gate = true;
+        if address.is_one_of(self.gateways) {
+            self.meets_gateway = true;
             return;
         }
         for secret in address.secrets {
@@ -210,8 +210,8 @@ impl<'t> EntrySearch<'t> {
     }
 
     fn value(&mut self, at: &str, value: &str) {
-        if let Some(open) = open_part(self.client, value) {
-            self.found.push(OpenSecret {
+        if let Some(open) = plaintext_part(self.client, value) {
+            self.found.push(PlaintextSecret {
                 at: at.to_owned(),
                 value: Secret::new(open),
                 moves: false,

@@ -122,7 +122,7 @@ fn words(name: &str) -> Vec<&str> {
 
 /// Splits a header value into its scheme, if that is `Bearer` or `Basic`, and the rest. White space
 /// is trimmed, as clients do.
-pub(crate) fn parted(value: &str) -> (Option<&'static str>, &str) {
+pub(crate) fn split_auth_scheme(value: &str) -> (Option<&'static str>, &str) {
     let value = value.trim();
     for scheme in ["Bearer", "Basic"] {
         if let Some((before, after)) = value.split_at_checked(scheme.len())
@@ -137,13 +137,15 @@ pub(crate) fn parted(value: &str) -> (Option<&'static str>, &str) {
 
 /// A header's value without its scheme.
 pub(crate) fn bare(value: &str) -> &str {
-    parted(value).1
+    split_auth_scheme(value).1
 }
 
 /// Whether a header, variable or setting holds a secret: by its name, or by the scheme or the
 /// format of its value.
 pub(crate) fn is_secret(name: &str, value: &str) -> bool {
-    is_secret_name(name) || parted(value).0.is_some() || detected(value) == [value.trim()]
+    is_secret_name(name)
+        || split_auth_scheme(value).0.is_some()
+        || detected(value) == [value.trim()]
 }
 
 /// Whether a value names the file that holds a secret. A key in Base64 may begin with `/` too.
@@ -193,7 +195,7 @@ pub(crate) fn is_placeholder(value: &str) -> bool {
 }
 
 /// The plaintext part of a value: all of it, the default for an unset variable, or `None`.
-pub(crate) fn open_part(client: Client, value: &str) -> Option<&str> {
+pub(crate) fn plaintext_part(client: Client, value: &str) -> Option<&str> {
     let value = bare(value);
     if is_reference(client, value) {
         let (_, otherwise) = value.split_once("${")?.1.split_once(":-")?;
@@ -224,14 +226,14 @@ pub(crate) fn in_comment(client: Client, line: &str) -> Vec<&str> {
             let after = line.get(at + scheme.len()..).unwrap_or_default();
             let value = after.trim_start_matches(' ').split(ends).next();
             let value = value.filter(|value| value.len() >= COMMENT_SECRET_CHARS);
-            found.extend(value.and_then(|value| open_part(client, value)));
+            found.extend(value.and_then(|value| plaintext_part(client, value)));
         }
     }
     let mut texts = line.split('"').skip(1);
     let mut name = texts.next();
     while let (Some(before), Some(between), Some(value)) = (name, texts.next(), texts.next()) {
         let is_member = matches!(between.trim(), ":" | "=") && is_secret_name(before);
-        found.extend(open_part(client, value).filter(|_| is_member));
+        found.extend(plaintext_part(client, value).filter(|_| is_member));
         name = Some(value);
     }
     if found.is_empty() {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::client::{Client, Folders, System, TokenReference};
-use crate::edit::{GateLink, arguments, authorization, question, quoted};
+use crate::edit::{GatewayLink, arguments, authorization, question, quoted};
 
 /// The instructions for connecting a client to one server. They contain no token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Snippet {
 /// Generates the entry for a server that is called `server` in the client, with a variable or a
 /// prompt in place of the token if the client supports one. `system` determines file locations and
 /// how variables are set; [`System::HERE`] is the current one.
-pub fn snippet(client: Client, server: &str, link: &GateLink, system: System) -> Snippet {
+pub fn snippet(client: Client, server: &str, link: &GatewayLink, system: System) -> Snippet {
     let text = if client == Client::Codex {
         let is_bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
         let name = if !server.is_empty() && server.chars().all(is_bare) {
@@ -40,10 +40,10 @@ pub fn snippet(client: Client, server: &str, link: &GateLink, system: System) ->
     Snippet { text, place, token }
 }
 
-fn json(client: Client, server: &str, link: &GateLink) -> String {
+fn json(client: Client, server: &str, link: &GatewayLink) -> String {
     let mut members = Vec::new();
     if client.reference() == TokenReference::Connect {
-        members.push(("command", quoted(&link.program)));
+        members.push(("command", quoted(&link.executable)));
         members.push(("args", arguments(link)));
     } else {
         if matches!(client, Client::ClaudeCode | Client::Cline | Client::VsCode) {
@@ -109,7 +109,7 @@ fn place(client: Client, system: System) -> String {
     )
 }
 
-fn token(client: Client, link: &GateLink, system: System) -> String {
+fn token(client: Client, link: &GatewayLink, system: System) -> String {
     let (title, variable) = (client.title(), &link.variable);
     match client.reference() {
         TokenReference::Connect => format!(

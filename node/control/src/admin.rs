@@ -17,22 +17,22 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 use tollbook_gate::ingress::Tls;
 use tollbook_gate::listen::next_connection;
 use tollbook_raft::{Members, Replica};
 use tollbook_upstream::clock::Moment;
 
 use self::sessions::ConsoleSessions;
-use crate::audit_log::Book;
-use crate::cluster::status::Probe;
+use crate::audit_log::AuditLog;
+use crate::cluster::status::NodeStatusProbe;
 use crate::counts::Counts;
 use crate::dir::{AdminHashes, DirError};
 use crate::identity::Identity;
 use crate::monitoring::Senders;
 use crate::oauth::broker::TokenBroker;
 use crate::reload::Reloader;
-use crate::replay::arguments::KeptArguments;
+use crate::replay::arguments::LegacyArgumentStore;
 use crate::vault::Vault;
 
 pub mod api;
@@ -95,18 +95,18 @@ const READERS: usize = 8;
 
 /// State shared by all admin API requests.
 #[derive(Debug)]
-struct Plane {
+struct AdminContext {
     replica: Replica,
     members: Members,
-    gate: Arc<Gate>,
+    gateway: Arc<Gateway>,
     identity: Arc<Identity>,
-    book: Arc<Book>,
-    probe: Arc<Probe>,
+    audit_log: Arc<AuditLog>,
+    probe: Arc<NodeStatusProbe>,
     reloader: Arc<Reloader>,
     vault: Arc<Vault>,
     broker: Arc<TokenBroker>,
     senders: Arc<Senders>,
-    connecting: oauth::Connecting,
+    connecting: oauth::PendingAuthorizations,
     admins: AdminHashes,
     readers: Arc<Semaphore>,
     /// Held while a copy of the configuration is in use.
@@ -121,9 +121,9 @@ struct Plane {
 struct ConsoleParts {
     sessions: Arc<ConsoleSessions>,
     counts: Arc<Mutex<Counts>>,
-    arguments: Arc<KeptArguments>,
+    arguments: Arc<LegacyArgumentStore>,
     live_views: Arc<Semaphore>,
-    rehearsals: Arc<Semaphore>,
+    replays: Arc<Semaphore>,
     /// For each reader of the audit log's files, the time until which no new access record is
     /// needed.
     noted: Mutex<HashMap<String, Moment>>,
@@ -131,30 +131,34 @@ struct ConsoleParts {
 
 /// The admin API of one node.
 #[derive(Debug)]
-pub(crate) struct AdminService(Arc<Plane>);
+pub(crate) struct AdminService(Arc<AdminContext>);
 
 impl AdminService {
     pub(crate) fn new(
-        book: &Arc<Book>,
-        probe: &Arc<Probe>,
+        audit_log: &Arc<AuditLog>,
+        probe: &Arc<NodeStatusProbe>,
         broker: &Arc<TokenBroker>,
         reloader: &Arc<Reloader>,
-        (senders, arguments, sessions): (&Arc<Senders>, &Arc<KeptArguments>, &Arc<ConsoleSessions>),
+        (senders, arguments, sessions): (
+            &Arc<Senders>,
+            &Arc<LegacyArgumentStore>,
+            &Arc<ConsoleSessions>,
+        ),
         is_dev: bool,
     ) -> Result<Self, DirError> {
-        Ok(Self(Arc::new(Plane {
-            replica: book.cluster.replica().clone(),
-            members: book.cluster.members().clone(),
-            gate: Arc::clone(&book.gate),
-            identity: Arc::clone(&book.identity),
-            book: Arc::clone(book),
+        Ok(Self(Arc::new(AdminContext {
+            replica: audit_log.cluster.replica().clone(),
+            members: audit_log.cluster.members().clone(),
+            gateway: Arc::clone(&audit_log.gateway),
+            identity: Arc::clone(&audit_log.identity),
+            audit_log: Arc::clone(audit_log),
             probe: Arc::clone(probe),
             reloader: Arc::clone(reloader),
             vault: Arc::clone(&broker.store.vault),
             broker: Arc::clone(broker),
             senders: Arc::clone(senders),
-            connecting: oauth::Connecting::default(),
-            admins: book.identity.dir.admin_hashes()?,
+            connecting: oauth::PendingAuthorizations::default(),
+            admins: audit_log.identity.dir.admin_hashes()?,
             readers: Arc::new(Semaphore::new(READERS)),
             planning: Arc::new(Semaphore::new(1)),
             is_dev,
@@ -163,7 +167,7 @@ impl AdminService {
                 counts: Arc::clone(&senders.counts),
                 arguments: Arc::clone(arguments),
                 live_views: Arc::new(Semaphore::new(LIVE_VIEWS)),
-                rehearsals: Arc::new(Semaphore::new(1)),
+                replays: Arc::new(Semaphore::new(1)),
                 noted: Mutex::default(),
             },
         })))
@@ -181,11 +185,14 @@ impl AdminService {
     }
 }
 
-async fn accept(plane: Arc<Plane>, listener: TcpListener) {
-    let (gate, has_tls) = (Arc::clone(&plane.gate), plane.identity.config.tls.admin);
-    let router = routes::router(plane);
+async fn accept(context: Arc<AdminContext>, listener: TcpListener) {
+    let (gateway, has_tls) = (
+        Arc::clone(&context.gateway),
+        context.identity.config.tls.admin,
+    );
+    let router = routes::router(context);
     let free = Arc::new(Semaphore::new(CONNECTIONS));
-    let stopping = &gate.health.stopping;
+    let stopping = &gateway.health.stopping;
     while let Some((stream, peer)) = stopping
         .run_until_cancelled(next_connection(&listener))
         .await
@@ -195,21 +202,27 @@ async fn accept(plane: Arc<Plane>, listener: TcpListener) {
         let Ok(permit) = Arc::clone(&free).try_acquire_owned() else {
             continue;
         };
-        let (gate_of_task, router) = (Arc::clone(&gate), router.clone());
-        gate.tasks.spawn(async move {
-            let tls = gate_of_task.door.tls().filter(|_| has_tls);
-            meet(&gate_of_task, tls.as_ref(), router, stream, peer.ip()).await;
+        let (gateway_of_task, router) = (Arc::clone(&gateway), router.clone());
+        gateway.tasks.spawn(async move {
+            let tls = gateway_of_task.door.tls().filter(|_| has_tls);
+            meet(&gateway_of_task, tls.as_ref(), router, stream, peer.ip()).await;
             drop(permit);
         });
     }
 }
 
-async fn meet(gate: &Gate, tls: Option<&Tls>, router: Router, stream: TcpStream, source: IpAddr) {
+async fn meet(
+    gateway: &Gateway,
+    tls: Option<&Tls>,
+    router: Router,
+    stream: TcpStream,
+    source: IpAddr,
+) {
     let Some(tls) = tls else {
-        return serve(gate, router, stream, source).await;
+        return serve(gateway, router, stream, source).await;
     };
-    match tokio::time::timeout(gate.deadlines().head, tls.accept(stream)).await {
-        Ok(Ok(stream)) => serve(gate, router, stream, source).await,
+    match tokio::time::timeout(gateway.deadlines().head, tls.accept(stream)).await {
+        Ok(Ok(stream)) => serve(gateway, router, stream, source).await,
         Ok(Err(error)) => {
             tracing::debug!(%error, "TLS handshake with an admin API client failed");
         }
@@ -218,21 +231,21 @@ async fn meet(gate: &Gate, tls: Option<&Tls>, router: Router, stream: TcpStream,
 }
 
 /// Axum's own server has no time-outs, so hyper serves and axum only routes.
-async fn serve<S>(gate: &Gate, router: Router, stream: S, source: IpAddr)
+async fn serve<S>(gateway: &Gateway, router: Router, stream: S, source: IpAddr)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let service = TowerToHyperService::new(router.layer(Extension(ConnectInfo(source))));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(gate.deadlines().head)
-        .max_buf_size(gate.limits.head_bytes)
-        .max_headers(gate.limits.headers)
+        .header_read_timeout(gateway.deadlines().head)
+        .max_buf_size(gateway.limits.head_bytes)
+        .max_headers(gateway.limits.headers)
         .serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        () = gate.health.stopping.cancelled() => {
+        () = gateway.health.stopping.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }

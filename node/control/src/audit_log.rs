@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use tollbook_audit::hex;
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 use tollbook_raft::Cluster;
 
 use crate::identity::Identity;
@@ -29,10 +29,10 @@ pub(crate) fn state_query(hash: Sha256) -> String {
 
 /// The handle to this node's audit log, shared by its background tasks and the admin API.
 #[derive(Debug)]
-pub(crate) struct Book {
+pub(crate) struct AuditLog {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) identity: Arc<Identity>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) gateway: Arc<Gateway>,
     /// The number of records that the newest stored checkpoint covers.
     pub(crate) signed: watch::Sender<u64>,
     /// Cancelled when the node stops signing checkpoints.

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use http::Uri;
 
-use tollbook_gate::inbound::OwnNames;
-use tollbook_gate::ingress::{Door, Tls, TlsError};
+use tollbook_gate::inbound::AllowedNames;
+use tollbook_gate::ingress::{IngressSettings, Tls, TlsError};
 use tollbook_gate::sender::parse_network;
 use tollbook_upstream::clock::Clock;
 use tollbook_upstream::tls::{PrivateCa, TlsFileError};
@@ -54,21 +54,21 @@ impl Certificates {
         Ok(Self {
             own,
             upstream_ca: ca("upstream.ca_file", &config.upstream.ca_file)?,
-            provider_ca: ca("sso.ca_file", &config.people.ca_file)?,
+            provider_ca: ca("sso.ca_file", &config.sso.ca_file)?,
         })
     }
 
     /// Builds the host names, URL and TLS settings of a node that listens on `data`. A certificate
     /// that clients would reject does not stop the node, which may be needed for its cluster's
     /// quorum.
-    pub(crate) fn door(&self, config: &Config, data: SocketAddr, clock: Clock) -> Door {
+    pub(crate) fn door(&self, config: &Config, data: SocketAddr, clock: Clock) -> IngressSettings {
         let own = self.own.as_ref();
         if let Some(Err(error)) = own.map(|tls| tls.check_acceptable(clock.wall())) {
             tracing::error!("{error}");
         }
         let public_url = config.http.public_url.clone();
         let base_url = public_url.unwrap_or_else(|| own_url(data, own));
-        Door::new(names(config, data, own.cloned()), base_url, clock)
+        IngressSettings::new(names(config, data, own.cloned()), base_url, clock)
     }
 }
 
@@ -86,8 +86,8 @@ fn own_url(data: SocketAddr, certificate: Option<&Tls>) -> String {
 
 /// The allowed hosts: loopback names, the listeners' addresses, the public URLs, the names in the
 /// certificate, and `http.allowed_hosts`.
-pub(crate) fn names(config: &Config, data: SocketAddr, certificate: Option<Tls>) -> OwnNames {
-    let Config { http, people, .. } = config;
+pub(crate) fn names(config: &Config, data: SocketAddr, certificate: Option<Tls>) -> AllowedNames {
+    let Config { http, sso, .. } = config;
     let mut hosts = ["localhost", "127.0.0.1", "::1"]
         .map(str::to_owned)
         .to_vec();
@@ -95,14 +95,14 @@ pub(crate) fn names(config: &Config, data: SocketAddr, certificate: Option<Tls>)
         hosts.push(data.ip().to_string());
     }
     hosts.push(config.listen.data.host().to_owned());
-    let local_sso = people.listen.iter().filter(|listen| listen.is_loopback());
+    let local_sso = sso.listen.iter().filter(|listen| listen.is_loopback());
     hosts.extend(local_sso.map(|listen| listen.host().to_owned()));
-    let urls = http.public_url.iter().chain(&people.url);
+    let urls = http.public_url.iter().chain(&sso.url);
     hosts.extend(urls.filter_map(|url| Some(url.parse::<Uri>().ok()?.host()?.to_owned())));
     hosts.extend(certificate.iter().flat_map(Tls::dns_names));
     hosts.extend(http.allowed_hosts.iter().cloned());
     let plain = |host: &String| host.trim_matches(['[', ']']).to_ascii_lowercase();
-    OwnNames {
+    AllowedNames {
         hosts: hosts.iter().map(plain).collect(),
         origins: http.allowed_origins.clone(),
         certificate,

@@ -1,6 +1,6 @@
 //! Checks the client certificates that Tollbook presents to other servers.
 
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 use tollbook_gate::ingress::certificate_validity;
 use tollbook_state::Micros;
 use tollbook_upstream::secret::{Reference, SecretError};
@@ -20,9 +20,13 @@ pub fn check_dates(identity: &ClientIdentity, now: Micros) -> Result<(), TlsFile
 
 /// Why the credential `stored:NAME` is not a valid client certificate at this time. A missing
 /// credential is checked when it is set, and a sealed node is reported elsewhere.
-pub(crate) fn stored_fault(gate: &Gate, reference: &str, time: Micros) -> Option<SecretError> {
+pub(crate) fn stored_fault(
+    gateway: &Gateway,
+    reference: &str,
+    time: Micros,
+) -> Option<SecretError> {
     let reference = Reference::parse(reference).ok()?;
-    match gate.servers.client_identity(&reference) {
+    match gateway.servers.client_identity(&reference) {
         Ok(identity) => {
             let fault = check_dates(&identity, time).err()?;
             Some(SecretError::Certificate(reference.name().to_owned(), fault))

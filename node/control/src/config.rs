@@ -30,11 +30,11 @@ pub use keys::{KEYS, Setting};
 pub use layers::ConfigLayers;
 pub use log::UnknownLevel;
 pub use monitoring::MonitoringSettings;
-pub use replay::RehearsalSettings;
-pub use sso::People;
+pub use replay::ReplaySettings;
+pub use sso::SsoSettings;
 pub use text_formats::{is_log_origin, is_name};
 pub use tollbook_gate::units::{read_duration, read_size, write_duration, write_size};
-pub use tollbook_upstream::stdio::{ProgramMode, Programs};
+pub use tollbook_upstream::stdio::{StdioMode, StdioSettings};
 
 /// A node's settings, from its files, the environment and the defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub struct Config {
     /// `[timeouts]`.
     pub deadlines: Deadlines,
     /// `[stdio]`.
-    pub programs: Programs,
+    pub stdio: StdioSettings,
     /// `[tls]`.
     pub tls: TlsFiles,
     /// `[upstream]`.
@@ -62,9 +62,9 @@ pub struct Config {
     /// `[seal]`.
     pub seal: SealConfig,
     /// `[sso]`.
-    pub people: People,
+    pub sso: SsoSettings,
     /// `[replay]`.
-    pub rehearsal: RehearsalSettings,
+    pub replay: ReplaySettings,
     /// `[export]`, `[archive]` and `[traces]`.
     pub monitoring: MonitoringSettings,
     /// `[bootstrap]`.
@@ -77,7 +77,7 @@ pub struct SealConfig {
     /// Where the key-encryption key is: `file:PATH`, `cred:NAME` or `env:VARIABLE`.
     pub key: Option<String>,
     /// An external command that wraps and unwraps data keys.
-    pub program: Option<String>,
+    pub plugin: Option<String>,
 }
 
 /// Where the node listens.
@@ -324,12 +324,12 @@ impl Default for Config {
             },
             limits: Limits::default(),
             deadlines: Deadlines::default(),
-            programs: Programs::default(),
+            stdio: StdioSettings::default(),
             tls: TlsFiles::default(),
             upstream: UpstreamConfig::default(),
             seal: SealConfig::default(),
-            people: People::default(),
-            rehearsal: RehearsalSettings::default(),
+            sso: SsoSettings::default(),
+            replay: ReplaySettings::default(),
             monitoring: MonitoringSettings::default(),
             bootstrap: BootstrapSettings::default(),
         }

@@ -20,9 +20,9 @@ use tollbook_export::is_server_failure;
 
 use self::fields::CountedFields;
 use self::table::{CountKey, CountTable, CountedCall, KEPT_US};
-use crate::audit_log::Book;
+use crate::audit_log::AuditLog;
 use crate::background;
-use crate::dir::write_whole;
+use crate::dir::write_atomically;
 
 /// The file name includes the format version.
 const FILE: &str = "counts-1.json";
@@ -120,18 +120,18 @@ impl Counts {
 }
 
 /// Counts until the node stops.
-pub(crate) async fn keep_up(book: Arc<Book>, counts: Arc<Mutex<Counts>>) {
+pub(crate) async fn keep_up(audit_log: Arc<AuditLog>, counts: Arc<Mutex<Counts>>) {
     let runtime = tokio::runtime::Handle::current();
     let counted = background::run("counts", move || {
-        let mut counter = BookCounter {
-            file: book.identity.dir.root().join(FILE),
-            book: &book,
+        let mut counter = AuditLogCounter {
+            file: audit_log.identity.dir.root().join(FILE),
+            audit_log: &audit_log,
             counts: &counts,
             saved: 0,
         };
         counter.load();
         let mut had_error = false;
-        while !runtime.block_on(book.gate.health.stops_within(READ_EVERY)) {
+        while !runtime.block_on(audit_log.gateway.health.stops_within(READ_EVERY)) {
             let read = counter.read_on();
             if let (Err(error), false) = (&read, had_error) {
                 tracing::warn!(%error, "cannot read the audit log, so calls are not counted");
@@ -145,23 +145,23 @@ pub(crate) async fn keep_up(book: Arc<Book>, counts: Arc<Mutex<Counts>>) {
     }
 }
 
-struct BookCounter<'a> {
-    book: &'a Book,
+struct AuditLogCounter<'a> {
+    audit_log: &'a AuditLog,
     counts: &'a Mutex<Counts>,
     file: PathBuf,
     /// How many records the file covers.
     saved: u64,
 }
 
-impl BookCounter<'_> {
+impl AuditLogCounter<'_> {
     fn size(&self) -> u64 {
-        self.book
+        self.audit_log
             .cluster
             .read(|state| state.head().map_or(0, Head::size))
     }
 
     fn load(&mut self) {
-        let origin = self.book.identity.config.cluster.origin.clone();
+        let origin = self.audit_log.identity.config.cluster.origin.clone();
         let found = std::fs::read(&self.file)
             .ok()
             .and_then(|bytes| serde_json::from_slice::<Counts>(&bytes).ok());
@@ -183,7 +183,7 @@ impl BookCounter<'_> {
         let counts = shared.clone();
         drop(shared);
         self.saved = counts.next;
-        if let Err(error) = write_whole(
+        if let Err(error) = write_atomically(
             &self.file,
             &serde_json::to_vec(&counts).unwrap_or_default(),
             0o600,
@@ -194,12 +194,19 @@ impl BookCounter<'_> {
     }
 
     fn oldest(&self) -> Micros {
-        Micros(self.book.gate.replica.now().0.saturating_sub(KEPT_US))
+        Micros(
+            self.audit_log
+                .gateway
+                .replica
+                .now()
+                .0
+                .saturating_sub(KEPT_US),
+        )
     }
 
     fn read_on(&mut self) -> Result<(), Box<dyn Error>> {
-        let (next, log) = (self.counts.lock().next, self.book.identity.dir.log());
-        let reach = *self.book.cluster.reach().borrow();
+        let (next, log) = (self.counts.lock().next, self.audit_log.identity.dir.log());
+        let reach = *self.audit_log.cluster.reach().borrow();
         // Older segments are still being fetched from peers, or there are no new records.
         if (!reach.whole && next < reach.from) || next >= self.size() {
             return Ok(());
@@ -209,7 +216,7 @@ impl BookCounter<'_> {
         } else {
             Records::open(&log, next)?
         };
-        while !self.book.gate.health.stopping.is_cancelled() {
+        while !self.audit_log.gateway.health.stopping.is_cancelled() {
             let read: Vec<_> = records
                 .by_ref()
                 .take(TURN_RECORDS)

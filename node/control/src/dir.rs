@@ -32,12 +32,12 @@ mod error;
 mod max_signed;
 mod modes;
 mod peer_keys;
-mod records;
+mod runtime_info;
 mod seal_keys;
 
 pub(crate) use self::seal_keys::supplied_seal_keys;
 
-pub use create::Making;
+pub use create::DataDirBuilder;
 pub use error::DirError;
 pub use max_signed::MaxSigned;
 
@@ -114,7 +114,7 @@ impl Dir {
     /// Creates a data directory with keys, admin token, trust policy and configuration. Fails if
     /// the directory is not empty.
     pub fn init(root: &Path, config: &Config) -> Result<Self, DirError> {
-        let making = Making::begin(root, &config.node.name)?;
+        let making = DataDirBuilder::begin(root, &config.node.name)?;
         let keys = ClusterKeys::for_first_node(config)?;
         making
             .dir()
@@ -233,13 +233,13 @@ impl Dir {
             .map_err(|source| io_error("make", &folder, source))?;
         let path = folder.join(layout::note_name(size));
         // The newest checkpoint covers all earlier ones, so a full folder is not fatal.
-        if let Err(error) = write_whole(&path, note.as_bytes(), 0o644) {
+        if let Err(error) = write_atomically(&path, note.as_bytes(), 0o644) {
             drop(fs::remove_file(path.with_extension("note.new")));
             tracing::warn!(size, %error,
                 "cannot archive a checkpoint; it is stored only until the next one");
         }
         // A crash here leaves the checkpoint only under its size. The next one becomes the newest.
-        write_whole(&self.log().join(layout::CHECKPOINT), note.as_bytes(), 0o644)
+        write_atomically(&self.log().join(layout::CHECKPOINT), note.as_bytes(), 0o644)
     }
 
     /// The size of the newest stored checkpoint; 0 if there is none.
@@ -265,14 +265,14 @@ impl Dir {
         if read_secret(&path).is_ok_and(|found| *found == text) {
             return Ok(());
         }
-        write_whole(&path, text.as_bytes(), 0o644)
+        write_atomically(&path, text.as_bytes(), 0o644)
     }
 
     /// Records the node's addresses in the `run` file, once it is serving.
     pub fn write_run(&self, run: &ServingAddresses) -> Result<(), DirError> {
         let text = serde_json::to_string(run)
             .map_err(|source| io_error("write", &self.path(RUN), source.into()))?;
-        write_whole(&self.path(RUN), text.as_bytes(), 0o600)
+        write_atomically(&self.path(RUN), text.as_bytes(), 0o600)
     }
 
     /// The addresses of the running or killed node; `None` after a graceful shutdown.
@@ -403,7 +403,7 @@ pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, DirError> {
 }
 
 /// Writes a file atomically and durably.
-pub fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DirError> {
+pub fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DirError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = PathBuf::from(temporary);

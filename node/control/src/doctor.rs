@@ -14,12 +14,12 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use tollbook_gate::ingress::Door;
+use tollbook_gate::ingress::IngressSettings;
 use tollbook_raft::NodeId;
 
 pub use self::files::{check_bootstrap, check_config, check_directory};
 pub(crate) use self::servers::unreachable;
-use crate::cluster::status::{NodeReport, Probe};
+use crate::cluster::status::{NodeReport, NodeStatusProbe};
 use crate::reload::Reloader;
 
 const DAY_SECONDS: u64 = 86_400;
@@ -66,23 +66,26 @@ impl Diagnosis {
 }
 
 /// The checks that need only what the nodes report: cheap enough for every `status`.
-pub(crate) fn quick(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<Diagnosis> {
+pub(crate) fn quick(
+    probe: &NodeStatusProbe,
+    reports: &BTreeMap<NodeId, NodeReport>,
+) -> Vec<Diagnosis> {
     let mut found = cluster::check(probe, reports);
     let now = probe.identity.clock.wall();
     found.extend(
         probe
-            .gate
+            .gateway
             .door
             .tls()
             .and_then(|tls| files::check_dates(&tls, now)),
     );
-    found.extend(check_url(&probe.gate.door));
+    found.extend(check_url(&probe.gateway.door));
     found.sort_by_key(|one| one.level);
     found
 }
 
 /// The URL is chosen at startup, perhaps from a certificate that has since been replaced.
-fn check_url(door: &Door) -> Option<Diagnosis> {
+fn check_url(door: &IngressSettings) -> Option<Diagnosis> {
     let url = url::Url::parse(&door.base_url).ok()?;
     let message = format!(
         "endpoint URLs begin with {}, which the new certificate does not cover; restart the node, \
@@ -93,11 +96,11 @@ fn check_url(door: &Door) -> Option<Diagnosis> {
 }
 
 /// All checks, on a running node.
-pub(crate) async fn thorough(probe: &Probe, reloader: &Arc<Reloader>) -> Vec<Diagnosis> {
+pub(crate) async fn thorough(probe: &NodeStatusProbe, reloader: &Arc<Reloader>) -> Vec<Diagnosis> {
     let reports = probe.ask_all().await;
     let mut found = quick(probe, &reports);
-    found.extend(probe.gate.replica.read(users::check));
-    found.extend(expiry::check(&probe.gate));
+    found.extend(probe.gateway.replica.read(users::check));
+    found.extend(expiry::check(&probe.gateway));
     let last_backup = reports
         .values()
         .filter_map(|node| node.last_backup_us)
@@ -115,7 +118,7 @@ pub(crate) async fn thorough(probe: &Probe, reloader: &Arc<Reloader>) -> Vec<Dia
         ));
         found
     });
-    let (local, servers) = tokio::join!(local, servers::check(&probe.gate));
+    let (local, servers) = tokio::join!(local, servers::check(&probe.gateway));
     let failed = "the checks of files and disk failed; see the process log";
     let local = local.unwrap_or_else(|_panicked| vec![Diagnosis::error("node", failed)]);
     for one in local.into_iter().chain(servers) {

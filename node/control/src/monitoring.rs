@@ -26,14 +26,14 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Starts and stops the tasks as destinations and leadership change, until the node stops.
 pub(crate) async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
-    let (book, deliveries) = (&senders.book, &senders.book.identity.deliveries);
+    let (audit_log, deliveries) = (&senders.audit_log, &senders.audit_log.identity.deliveries);
     let mut running: BTreeMap<String, (u64, AbortOnDropHandle<()>)> = BTreeMap::new();
-    while !book.gate.health.stops_within(CHECK_EVERY).await {
-        let leads = book.cluster.status().leads;
+    while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
+        let leads = audit_log.cluster.status().leads;
         let is_ours = |one: &&Destination| {
             leads || !(one.settings.kind.is_export() || one.settings.kind.is_webhook())
         };
-        let new: Vec<Destination> = book.cluster.read(|state| {
+        let new: Vec<Destination> = audit_log.cluster.read(|state| {
             running.retain(|name, (revision, _)| {
                 let stored = state.destination(name).filter(is_ours);
                 let stays = stored.is_some_and(|one| one.revision == *revision);

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use unicode_normalization::is_nfc;
 
 use tollbook_state::command::UserId;
-use tollbook_state::{GATE_ACTOR, SHARED, State, TOKEN_ACTOR, UserKey, limits};
+use tollbook_state::{GATEWAY_ACTOR, SHARED, State, TOKEN_ACTOR, UserKey, limits};
 
 /// Whether a character controls a terminal, breaks or reorders a line, or shows as nothing.
 /// Joiners and variation selectors are left out: emoji and several scripts need them.
@@ -74,7 +74,7 @@ pub(crate) fn is_user_name(state: &State, name: &str) -> bool {
 
 /// Whether records use this name for an actor that is not a user. No user with a role may have it.
 pub(crate) fn is_reserved_actor(name: &str) -> bool {
-    let reserved = [GATE_ACTOR, SHARED, "init", "recover", "restore"];
+    let reserved = [GATEWAY_ACTOR, SHARED, "init", "recover", "restore"];
     reserved.iter().any(|one| one.eq_ignore_ascii_case(name))
         || name.starts_with("link for ")
         || name.starts_with(TOKEN_ACTOR)

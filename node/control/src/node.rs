@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use tollbook_gate::gate::Gate;
-use tollbook_gate::listen::{self, Lane, PeopleDoor};
+use tollbook_gate::gateway::Gateway;
+use tollbook_gate::listen::{self, ConnectionThread, SsoEndpoint};
 use tollbook_gate::maintenance;
 use tollbook_gate::session_routing;
 use tollbook_gate::sessions::session::SessionKey;
@@ -21,19 +21,19 @@ use tollbook_gate::token::TokenClass;
 use tollbook_raft::{Cluster, FrameHook, PeerTransport};
 use tollbook_state::command::Command;
 use tollbook_storage::Rocks;
-use tollbook_upstream::clock::{Clock, Stamps};
+use tollbook_upstream::clock::{Clock, Timestamper};
 
 use crate::admin::AdminService;
-use crate::admin::sessions::{Bearer, ConsoleSessions};
-use crate::audit_log::Book;
+use crate::admin::sessions::{AdminCredential, ConsoleSessions};
+use crate::audit_log::AuditLog;
 use crate::audit_log::checkpoint;
 use crate::audit_log::{payload_expiry, pruning, retention, summaries, user_import};
 use crate::certificates::Certificates;
 use crate::cluster::ca_rotation;
-use crate::cluster::joining::{self, Entrance};
+use crate::cluster::joining::{self, JoinService};
 use crate::cluster::membership;
-use crate::cluster::rpc::Asks;
-use crate::cluster::status::{self, Probe};
+use crate::cluster::rpc::PeerHandlerRegistry;
+use crate::cluster::status::{self, NodeStatusProbe};
 use crate::config::Config;
 use crate::counts;
 use crate::dir::{Dir, DirError, Lock, ServingAddresses, read_token};
@@ -42,7 +42,7 @@ use crate::monitoring::{self, Senders};
 use crate::oauth::broker::TokenBroker;
 use crate::payload::setup::CaptureSetup;
 use crate::reload::Reloader;
-use crate::replay::arguments::{self, KeptArguments};
+use crate::replay::arguments::{self, LegacyArgumentStore};
 use crate::vault::{self, Vault};
 use crate::version::SOFTWARE;
 use crate::watchers;
@@ -54,10 +54,10 @@ mod startup;
 
 pub use self::error::NodeError;
 use self::parts::{
-    Listeners, ReceiverParts, bind_peers, check_plain, gate, identity, open_cluster, take_calls,
+    Listeners, ReceiverParts, bind_peers, check_plain, gateway, identity, open_cluster, take_calls,
 };
 pub(crate) use self::parts::{options, paths};
-use self::startup::Beginning;
+use self::startup::StartupSequence;
 
 /// The timeout for committing the record of the node's stop.
 const STOP_RECORDED_WITHIN: Duration = Duration::from_secs(5);
@@ -68,16 +68,16 @@ pub struct Node {
     /// The replicated state and the audit log.
     pub cluster: Arc<Cluster>,
     /// Evaluates and forwards calls.
-    pub gate: Arc<Gate>,
+    pub gateway: Arc<Gateway>,
     /// Applies a changed configuration.
     pub reloader: Arc<Reloader>,
     identity: Arc<Identity>,
-    book: Arc<Book>,
-    probe: Arc<Probe>,
+    audit_log: Arc<AuditLog>,
+    probe: Arc<NodeStatusProbe>,
     /// The handlers for peer requests.
-    asks: Arc<Asks>,
+    asks: Arc<PeerHandlerRegistry>,
     vault: Arc<Vault>,
-    arguments: Arc<KeptArguments>,
+    arguments: Arc<LegacyArgumentStore>,
     senders: Arc<Senders>,
     sessions: Arc<ConsoleSessions>,
 }
@@ -94,9 +94,9 @@ pub struct StartOptions {
     pub is_dev: bool,
 }
 
-/// A running node. Stop it with [`Running::stop`].
+/// A running node. Stop it with [`ServingNode::stop`].
 #[derive(Debug)]
-pub struct Running {
+pub struct ServingNode {
     pub node: Arc<Node>,
     /// The data listener's address.
     pub data: SocketAddr,
@@ -105,7 +105,7 @@ pub struct Running {
     /// The UDP address for peers.
     pub peer: SocketAddr,
     background: TaskTracker,
-    _lane: Lane,
+    _lane: ConnectionThread,
     _lock: Lock,
 }
 
@@ -117,10 +117,10 @@ impl std::fmt::Debug for StartOptions {
     }
 }
 
-impl Running {
+impl ServingNode {
     /// Starts the node of a directory, and returns when it serves.
     ///
-    /// Boxed, as is [`Running::stop`], so that a node is compiled once and not for each caller.
+    /// Boxed, as is [`ServingNode::stop`], so that a node is compiled once and not for each caller.
     #[must_use]
     pub fn start(
         dir: Dir,
@@ -142,13 +142,13 @@ impl Running {
         let data = bind(&config.listen.data.to_string()).await?;
         let admin = bind(&config.listen.admin.to_string()).await?;
         let (data_at, admin_at) = (address(&data)?, address(&admin)?);
-        let (of_people, people) = sso::listen(&config).await?;
+        let (sso_listener, sso) = sso::listen(&config).await?;
         check_plain(&config, data_at, admin_at)?;
         let certificates = Certificates::read(&config)?;
         dir.check_undiverged()?;
         dir.check_not_rolled_back()?;
-        let stamps = Arc::new(Stamps::new(start.clock));
-        let asks = Arc::new(Asks::default());
+        let stamps = Arc::new(Timestamper::new(start.clock));
+        let asks = Arc::new(PeerHandlerRegistry::default());
         let quic = bind_peers(&dir, &config, &start, asks.join_hook(joining::starting())).await?;
         let peer_at = quic.local_address();
         let started = dir.next_start()?;
@@ -165,14 +165,14 @@ impl Running {
         let (cluster, vault) = open_cluster(&identity.dir, options, &identity.config.seal).await?;
         let own = [&data, &admin]
             .into_iter()
-            .chain(&of_people)
+            .chain(&sso_listener)
             .flat_map(address);
         let own_ports = own.map(|address| address.port()).collect();
-        let kept = (&*identity, &vault, people);
-        let arguments = KeptArguments::new(Arc::clone(&identity));
+        let kept = (&*identity, &vault, sso);
+        let arguments = LegacyArgumentStore::new(Arc::clone(&identity));
         let keys = (door, session_key, &certificates);
-        let (gate, broker, receivers) = gate(&cluster, kept, &stamps, keys, own_ports);
-        let reloader = Reloader::new(identity, gate, certificates, data_at);
+        let (gateway, broker, receivers) = gateway(&cluster, kept, &stamps, keys, own_ports);
+        let reloader = Reloader::new(identity, gateway, certificates, data_at);
         let node = Node::new(
             (cluster, vault),
             reloader,
@@ -181,16 +181,17 @@ impl Running {
             (arguments, receivers),
         );
         let (node, background) = (Arc::new(node), TaskTracker::new());
-        let (listeners, service) = node.listeners(data, of_people, &broker, &start)?;
+        let (listeners, service) = node.listeners(data, sso_listener, &broker, &start)?;
         background.spawn(service.run(admin));
         node.begin(&start, started, &background).await?;
-        let lane = take_calls(&node.gate, listeners, (&node.cluster, &start), &background)?;
-        let capture = CaptureSetup::new(&node.vault, &node.gate, &node.identity.config);
+        let consensus = (&*node.cluster, &start);
+        let lane = take_calls(&node.gateway, listeners, consensus, &background)?;
+        let capture = CaptureSetup::new(&node.vault, &node.gateway, &node.identity.config);
         node.look_after(&stamps, &background);
-        watchers::raise_version(&node.gate).await;
+        watchers::raise_version(&node.gateway).await;
         capture.begin().await;
         background.spawn(capture.watch());
-        checkpoint::make(&node.book).await;
+        checkpoint::make(&node.audit_log).await;
         node.tell_where(admin_at)?;
         Ok(Self {
             node,
@@ -214,11 +215,11 @@ impl Running {
         let Self {
             node, background, ..
         } = self;
-        node.gate.health.stopping.cancel();
+        node.gateway.health.stopping.cancel();
         // Transfer leadership first, so that the other nodes need not detect that the leader is
         // gone.
         membership::resign(&node.probe).await;
-        node.gate.end().await;
+        node.gateway.end().await;
         let stop = Command::NodeStop {
             software: SOFTWARE.to_owned(),
         };
@@ -227,7 +228,7 @@ impl Running {
             Ok(Err(error)) => tracing::warn!(%error, "the stop was not recorded"),
             Err(_late) => tracing::warn!("the stop was not recorded: no quorum"),
         }
-        checkpoint::make(&node.book).await;
+        checkpoint::make(&node.audit_log).await;
         node.end().await;
         background.close();
         background.wait().await;
@@ -242,20 +243,23 @@ impl Node {
     fn new(
         (cluster, vault): (Arc<Cluster>, Arc<Vault>),
         reloader: Reloader,
-        asks: Arc<Asks>,
+        asks: Arc<PeerHandlerRegistry>,
         signed: u64,
-        (arguments, (client, secrets)): (Arc<KeptArguments>, ReceiverParts),
+        (arguments, (client, secrets)): (Arc<LegacyArgumentStore>, ReceiverParts),
     ) -> Self {
-        let (gate, identity) = (Arc::clone(&reloader.gate), Arc::clone(&reloader.identity));
-        let probe = Arc::new(Probe {
+        let (gateway, identity) = (
+            Arc::clone(&reloader.gateway),
+            Arc::clone(&reloader.identity),
+        );
+        let probe = Arc::new(NodeStatusProbe {
             cluster: Arc::clone(&cluster),
-            gate: Arc::clone(&gate),
+            gateway: Arc::clone(&gateway),
             identity: Arc::clone(&identity),
         });
-        let book = Arc::new(Book {
+        let audit_log = Arc::new(AuditLog {
             cluster: Arc::clone(&cluster),
             identity: Arc::clone(&identity),
-            gate: Arc::clone(&gate),
+            gateway: Arc::clone(&gateway),
             signed: watch::Sender::new(signed),
             ended: CancellationToken::new(),
         });
@@ -264,15 +268,15 @@ impl Node {
         asks.bind(vault::ASK, vault::hook(Arc::clone(&vault)));
         asks.bind(
             session_routing::ASK,
-            session_routing::answers(Arc::clone(&gate)),
+            session_routing::answers(Arc::clone(&gateway)),
         );
         asks.bind(arguments::ASK, Arc::clone(&arguments).hook());
-        asks.bind_connect(listen::peers(Arc::clone(&gate)));
+        asks.bind_connect(listen::peers(Arc::clone(&gateway)));
         let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
-        let entrance = Entrance::new(replica, members, Arc::clone(&identity));
+        let entrance = JoinService::new(replica, members, Arc::clone(&identity));
         asks.bind_join(joining::hook(entrance));
         let senders = Senders {
-            book: Arc::clone(&book),
+            audit_log: Arc::clone(&audit_log),
             counts: Arc::default(),
             vault: Arc::clone(&vault),
             client,
@@ -283,10 +287,10 @@ impl Node {
             senders: Arc::new(senders),
             sessions: Arc::new(ConsoleSessions::new(identity.clock)),
             cluster,
-            gate,
+            gateway,
             reloader: Arc::new(reloader),
             identity,
-            book,
+            audit_log,
             probe,
             asks,
             vault,
@@ -301,7 +305,7 @@ impl Node {
         started: u64,
         background: &TaskTracker,
     ) -> Result<(), NodeError> {
-        let beginning = Beginning {
+        let beginning = StartupSequence {
             cluster: &self.cluster,
             identity: &self.identity,
             start,
@@ -312,9 +316,9 @@ impl Node {
         let begun = beginning
             .run()
             .await
-            .and_then(|()| Ok(checkpoint::cosign(&self.book, &self.asks, background)?));
+            .and_then(|()| Ok(checkpoint::cosign(&self.audit_log, &self.asks, background)?));
         if begun.is_err() {
-            self.gate.health.stopping.cancel();
+            self.gateway.health.stopping.cancel();
             self.end().await;
         }
         begun
@@ -324,12 +328,12 @@ impl Node {
     fn listeners(
         &self,
         data: TcpListener,
-        of_people: Option<TcpListener>,
+        sso_listener: Option<TcpListener>,
         broker: &Arc<TokenBroker>,
         start: &StartOptions,
     ) -> Result<(Listeners, AdminService), DirError> {
         let service = AdminService::new(
-            &self.book,
+            &self.audit_log,
             &self.probe,
             broker,
             &self.reloader,
@@ -337,7 +341,7 @@ impl Node {
             start.is_dev,
         )?;
         let mut listeners = vec![(data, None)];
-        if let Some(listener) = of_people {
+        if let Some(listener) = sso_listener {
             let key = self.identity.dir.session_key()?;
             let routes = crate::sso::routes(
                 Arc::clone(broker),
@@ -345,11 +349,11 @@ impl Node {
                 &key,
                 service.own_access(),
             );
-            let door = PeopleDoor {
+            let door = SsoEndpoint {
                 url: broker.url(""),
                 routes,
                 check_proof: crate::oauth::dpop::verify,
-                requires_proof: broker.people.require_dpop,
+                requires_proof: broker.sso.require_dpop,
             };
             listeners.push((listener, Some(Arc::new(door))));
         }
@@ -357,32 +361,38 @@ impl Node {
     }
 
     /// Spawns the background tasks, which run until the node stops.
-    fn look_after(&self, stamps: &Arc<Stamps>, background: &TaskTracker) {
-        let stopping = || self.gate.health.stopping.clone();
-        let gate = || Arc::clone(&self.gate);
-        let book = || Arc::clone(&self.book);
+    fn look_after(&self, stamps: &Arc<Timestamper>, background: &TaskTracker) {
+        let stopping = || self.gateway.health.stopping.clone();
+        let gateway = || Arc::clone(&self.gateway);
+        let audit_log = || Arc::clone(&self.audit_log);
         let identity = || Arc::clone(&self.identity);
-        maintenance::begin(&self.gate, background);
-        background.spawn(checkpoint::seal_regularly(book()));
-        background.spawn(checkpoint::name_voters(book()));
-        background.spawn(pruning::let_go(book()));
-        background.spawn(summaries::keep_up(book()));
-        background.spawn(user_import::run_when_due(book()));
-        let at_least = self.identity.config.rehearsal.keep.unwrap_or_default();
-        background.spawn(payload_expiry::delete_expired(book(), at_least));
-        background.spawn(counts::keep_up(book(), Arc::clone(&self.senders.counts)));
-        background.spawn(retention::prune_daily(book()));
+        maintenance::begin(&self.gateway, background);
+        background.spawn(checkpoint::seal_regularly(audit_log()));
+        background.spawn(checkpoint::sync_trust_file(audit_log()));
+        background.spawn(pruning::run_pruning(audit_log()));
+        background.spawn(summaries::keep_up(audit_log()));
+        background.spawn(user_import::run_when_due(audit_log()));
+        let at_least = self.identity.config.replay.keep.unwrap_or_default();
+        background.spawn(payload_expiry::delete_expired(audit_log(), at_least));
+        background.spawn(counts::keep_up(
+            audit_log(),
+            Arc::clone(&self.senders.counts),
+        ));
+        background.spawn(retention::prune_daily(audit_log()));
         let senders = || Arc::clone(&self.senders);
         background.spawn(monitoring::run_destinations(senders(), background.clone()));
         background.spawn(monitoring::traces::run(senders()));
-        background.spawn(monitoring::peers::watch(gate()));
-        background.spawn(Arc::clone(&self.arguments).expire(gate()));
-        background.spawn(watchers::follow_clock(gate(), Arc::clone(stamps)));
-        background.spawn(vault::watch(Arc::clone(&self.vault), gate()));
-        background.spawn(vault::keep_sealed(Arc::clone(&self.vault), gate()));
-        background.spawn(watchers::keep_version(gate()));
-        background.spawn(watchers::settle(gate()));
-        background.spawn(watchers::watch_disk(identity(), gate()));
+        background.spawn(monitoring::peers::watch(gateway()));
+        background.spawn(Arc::clone(&self.arguments).expire(gateway()));
+        background.spawn(watchers::follow_clock(gateway(), Arc::clone(stamps)));
+        background.spawn(vault::watch(Arc::clone(&self.vault), gateway()));
+        background.spawn(vault::reencrypt_after_rotation(
+            Arc::clone(&self.vault),
+            gateway(),
+        ));
+        background.spawn(watchers::watch_cluster_version(gateway()));
+        background.spawn(watchers::settle(gateway()));
+        background.spawn(watchers::watch_disk(identity(), gateway()));
         background.spawn(watchers::watch_leader(Arc::clone(&self.probe)));
         background.spawn(Arc::clone(&self.reloader).watch_certificate());
         let members = self.cluster.members().clone();
@@ -397,7 +407,7 @@ impl Node {
 
     /// Stops signing and consensus, and closes the storage.
     async fn end(&self) {
-        self.book.ended.cancel();
+        self.audit_log.ended.cancel();
         self.cluster.shutdown().await;
         self.asks.close();
     }
@@ -405,7 +415,7 @@ impl Node {
     /// Records this process's configuration file, certificates and addresses in the data directory.
     fn tell_where(&self, admin: SocketAddr) -> Result<(), DirError> {
         self.identity.dir.record_config_file()?;
-        let shown = self.gate.door.tls();
+        let shown = self.gateway.door.tls();
         self.identity
             .dir
             .record_certificates(shown.iter().map(|tls| tls.leaf().as_ref()))?;
@@ -429,12 +439,12 @@ impl Node {
         let token = read_token(&self.dir().admin_token_file(), TokenClass::Admin)?;
         Ok(self
             .sessions
-            .link(Bearer::Directory(token.id_text().to_owned())))
+            .link(AdminCredential::Directory(token.id_text().to_owned())))
     }
 
     /// URL of the data listener, as clients reach it.
     pub fn base_url(&self) -> &str {
-        &self.gate.door.base_url
+        &self.gateway.door.base_url
     }
 
     pub fn dir(&self) -> &Dir {
@@ -454,7 +464,7 @@ impl Node {
 
     /// The reasons why this node is not ready for calls; empty if it is ready.
     pub fn unready(&self) -> Vec<&'static str> {
-        self.gate.health.unready()
+        self.gateway.health.unready()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Decrypts captured payloads, on a running node or from a backup's state.
 
-pub(crate) mod sealing;
+pub(crate) mod day_key_encryption;
 pub(crate) mod setup;
 
 use std::collections::HashMap;

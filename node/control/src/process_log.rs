@@ -43,9 +43,11 @@ pub(crate) fn recent() -> String {
 }
 
 /// A log line that may leave the machine. Tollbook logs no secret itself, but a line can quote a
-/// stdio server's stderr (the field `words`), or a path into which a client pasted its token.
+/// stdio server's stderr (the field `words`), the seal plugin's stderr (`said`), or a path into
+/// which a client pasted its token.
 pub fn without_secrets(line: &str) -> String {
-    let quoted = [" words=", "\"words\":"].map(|field| line.find(field));
+    let fields = [" words=", "\"words\":", " said=", "\"said\":"];
+    let quoted = fields.map(|field| line.find(field));
     let end = quoted.into_iter().flatten().min().unwrap_or(line.len());
     let mut rest = line.get(..end).unwrap_or_default();
     let mut kept = String::new();
@@ -86,5 +88,7 @@ mod tests {
             without_secrets(r#"{"status":1,"words":"key 7"}"#),
             r#"{"status":1,"#
         );
+        assert_eq!(without_secrets("to stderr said=\"PIN 7\""), "to stderr");
+        assert_eq!(without_secrets(r#"{"said":"PIN 7"}"#), "{");
     }
 }

@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 use tollbook_gate::ingress::Tls;
 use tollbook_upstream::with_causes;
 
@@ -81,7 +81,7 @@ pub struct SettingInUse {
 #[derive(Debug)]
 pub struct Reloader {
     pub(crate) identity: Arc<Identity>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) gateway: Arc<Gateway>,
     data: SocketAddr,
     /// The certificates in use. Locked for a whole reload, so that two reloads do not interleave.
     certificates: Mutex<Certificates>,
@@ -124,14 +124,14 @@ impl SettingsInUse {
 impl Reloader {
     pub(crate) fn new(
         identity: Arc<Identity>,
-        gate: Arc<Gate>,
+        gateway: Arc<Gateway>,
         certificates: Certificates,
         data: SocketAddr,
     ) -> Self {
         Self {
             log_level: watch::Sender::new(identity.config.log.level.clone()),
             identity,
-            gate,
+            gateway,
             data,
             certificates: Mutex::new(certificates),
         }
@@ -202,7 +202,7 @@ impl Reloader {
         }
         // The last step that can fail.
         self.show(&next.config, &mut in_use, certificates.own)?;
-        self.gate.set_deadlines(next.config.deadlines);
+        self.gateway.set_deadlines(next.config.deadlines);
         self.log_level.send_replace(next.config.log.level.clone());
         *self.identity.active.lock() = next;
         let changed = changed.iter().map(|key| key.stable_name()).collect();
@@ -229,7 +229,7 @@ impl Reloader {
             self.identity.dir.record_certificates(both)?;
             tracing::info!("serving the new TLS certificate");
         }
-        self.gate
+        self.gateway
             .door
             .replace(names(config, self.data, next.clone()));
         in_use.own = next;
@@ -238,11 +238,16 @@ impl Reloader {
 
     /// Reads the certificate again whenever its files change, until the node stops.
     pub(crate) async fn watch_certificate(self: Arc<Self>) {
-        if self.gate.door.tls().is_none() {
+        if self.gateway.door.tls().is_none() {
             return;
         }
         let (mut seen, mut last_error) = (None, String::new());
-        while !self.gate.health.stops_within(CERTIFICATE_CHECK_EVERY).await {
+        while !self
+            .gateway
+            .health
+            .stops_within(CERTIFICATE_CHECK_EVERY)
+            .await
+        {
             let this = Arc::clone(&self);
             let renewed = tokio::task::spawn_blocking(move || {
                 let mut in_use = this.certificates.lock();

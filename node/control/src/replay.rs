@@ -22,13 +22,13 @@ use tollbook_audit::payload::{PayloadFiles, reference_in};
 use tollbook_audit::record::PayloadRef;
 use tollbook_audit::{Head, Micros, hex, unhex};
 use tollbook_gate::commitments::day_of;
-use tollbook_gate::replay::{RecordedCall, Rehearser};
+use tollbook_gate::replay::{RecordedCall, Replayer};
 use tollbook_policy::Policy;
 use tollbook_state::command::{CallId, CaptureLevel, GrantId};
 
-use self::arguments::KeptArguments;
-use self::report::Rehearsal;
-use crate::audit_log::Book;
+use self::arguments::LegacyArgumentStore;
+use self::report::ReplayReport;
+use crate::audit_log::AuditLog;
 use crate::background;
 use crate::cluster::rpc::marked;
 use crate::counts::is_of_call;
@@ -36,37 +36,42 @@ use crate::payload::{Decryptor, PayloadOf};
 
 const CALLS_MAX: u64 = 1_000_000;
 /// Shorter than the CLI's timeout for the response.
-const REHEARSAL_DONE_WITHIN: Duration = Duration::from_secs(45);
+const REPLAY_DONE_WITHIN: Duration = Duration::from_secs(45);
 const PEER_WITHIN: Duration = Duration::from_secs(3);
 /// The number of records whose arguments are fetched in one batch.
 const TURN_RECORDS: usize = 1024;
 
 /// One policy replay. It runs on a thread that may block.
-pub(crate) struct RehearsalJob {
-    pub(crate) book: Arc<Book>,
-    pub(crate) kept: Arc<KeptArguments>,
+pub(crate) struct ReplayJob {
+    pub(crate) audit_log: Arc<AuditLog>,
+    pub(crate) kept: Arc<LegacyArgumentStore>,
     pub(crate) decryptor: Decryptor,
     pub(crate) runtime: Handle,
     /// Cancelled when the result is no longer needed.
     pub(crate) abandoned: CancellationToken,
 }
 
-impl RehearsalJob {
-    pub(crate) fn run(&self, name: &str, draft: &Policy, since: Micros) -> io::Result<Rehearsal> {
-        let (replica, identity) = (&self.book.gate.replica, &self.book.identity);
-        let mut rehearser = Rehearser::new(draft, replica.clone());
+impl ReplayJob {
+    pub(crate) fn run(
+        &self,
+        name: &str,
+        draft: &Policy,
+        since: Micros,
+    ) -> io::Result<ReplayReport> {
+        let (replica, identity) = (&self.audit_log.gateway.replica, &self.audit_log.identity);
+        let mut replayer = Replayer::new(draft, replica.clone());
         let (size, end) = (
             replica.read(|state| state.head().map_or(0, Head::size)),
-            identity.clock.moment().after(REHEARSAL_DONE_WITHIN),
+            identity.clock.moment().after(REPLAY_DONE_WITHIN),
         );
-        let mut report = Rehearsal {
+        let mut report = ReplayReport {
             since: since.0,
             until: since.0,
             keeps_arguments: self.captures(),
-            ..Rehearsal::default()
+            ..ReplayReport::default()
         };
         let mut files = PayloadFiles::open(&identity.dir.log());
-        let records = Records::since(&identity.dir.log(), rehearser.begins(since))?;
+        let records = Records::since(&identity.dir.log(), replayer.begins(since))?;
         let mut records = records
             .take_while(|record| !matches!(record, Ok((index, _)) if *index >= size))
             .peekable();
@@ -90,7 +95,7 @@ impl RehearsalJob {
             for (index, call, payload) in turn {
                 background::give_way(index);
                 if !call.is_under(name) {
-                    rehearser.observe(&call);
+                    replayer.observe(&call);
                     continue;
                 }
                 if report.calls() == CALLS_MAX {
@@ -100,13 +105,13 @@ impl RehearsalJob {
                     Some(payload) => self.captured(&mut files, (index, &call), payload),
                     None => sealed.get(&index).and_then(|it| self.open(&call, it)),
                 };
-                let verdict = rehearser.judge(&call, arguments);
+                let verdict = replayer.evaluate(&call, arguments);
                 if call.t >= since.0 {
                     report.add(index, call, verdict);
                 }
             }
         }
-        Ok(Rehearsal {
+        Ok(ReplayReport {
             is_complete: true,
             ..report
         })
@@ -114,8 +119,8 @@ impl RehearsalJob {
 
     /// Whether this node captures arguments where a policy does not say otherwise.
     fn captures(&self) -> bool {
-        let level = self.book.cluster.read(|state| state.capture().level);
-        level > CaptureLevel::None || self.book.identity.config.rehearsal.keep.is_some()
+        let level = self.audit_log.cluster.read(|state| state.capture().level);
+        level > CaptureLevel::None || self.audit_log.identity.config.replay.keep.is_some()
     }
 
     /// A damaged payload is repaired in the background, so a later replay has it.
@@ -127,7 +132,7 @@ impl RehearsalJob {
     ) -> Option<String> {
         let read = files.read(index, &payload).inspect_err(|fault| {
             if fault.is_damage() {
-                self.book.cluster.payloads().recheck(index);
+                self.audit_log.cluster.payloads().recheck(index);
             }
         });
         let (path, commitment) = call.commitments.iter().find(|(it, _)| it == ARGUMENTS)?;
@@ -164,7 +169,7 @@ impl RehearsalJob {
     }
 
     fn ask(&self, node: u32, wanted: &[u64]) -> Vec<u8> {
-        if node == self.book.identity.config.node.id {
+        if node == self.audit_log.identity.config.node.id {
             return self.kept.find(wanted);
         }
         let question: Vec<u8> = wanted
@@ -172,7 +177,7 @@ impl RehearsalJob {
             .flat_map(|index| index.to_le_bytes())
             .collect();
         let asked = async {
-            self.book
+            self.audit_log
                 .cluster
                 .ask(node.into(), marked(arguments::ASK, &question), PEER_WITHIN)
                 .await

@@ -40,7 +40,7 @@ use self::documents::ClientDocuments;
 use self::keys::SignInKeys;
 use self::rate_limit::RateLimit;
 use self::rejected::{Rejected, json};
-use crate::cluster::status::Probe;
+use crate::cluster::status::NodeStatusProbe;
 use crate::config::is_name;
 use crate::oauth::broker::TokenBroker;
 use crate::oauth::dpop;
@@ -59,12 +59,12 @@ const SERVER_METADATA: &str = "/.well-known/oauth-authorization-server/mcp/";
 const METADATA: &str = "/.well-known/oauth-authorization-server";
 
 /// The result of a route's handler.
-type Routed = Result<Response<Bytes>, Rejected>;
+type SsoRouteResult = Result<Response<Bytes>, Rejected>;
 
 /// The OAuth authorization server on the SSO listener.
 struct AuthorizationServer {
     broker: Arc<TokenBroker>,
-    probe: Arc<Probe>,
+    probe: Arc<NodeStatusProbe>,
     keys: SignInKeys,
     documents: ClientDocuments,
     /// The page "My access" and its API.
@@ -78,11 +78,11 @@ struct AuthorizationServer {
 /// Builds the handler for all non-MCP routes of the SSO listener.
 pub(crate) fn routes(
     broker: Arc<TokenBroker>,
-    probe: Arc<Probe>,
+    probe: Arc<NodeStatusProbe>,
     session_key: &[u8; 32],
     own_access: Router,
 ) -> Routes {
-    let limit = || RateLimit::new(broker.people.requests_per_second, probe.identity.clock);
+    let limit = || RateLimit::new(broker.sso.requests_per_second, probe.identity.clock);
     let server = Arc::new(AuthorizationServer {
         strangers: limit(),
         signed_in: limit(),
@@ -115,11 +115,11 @@ fn scopes(server: &str) -> [String; 2] {
 impl AuthorizationServer {
     async fn answer(self: Arc<Self>, head: Parts, body: Incoming) -> Response<Bytes> {
         let path = head.uri.path();
-        let is_for_programs =
+        let is_for_scripts =
             matches!(path, "/register" | "/revoke" | "/token") || path.starts_with("/.well-known/");
         let mut response = match Box::pin(self.route(&head, body)).await {
             Ok(response) => response,
-            Err(rejected) if is_for_programs => rejected.as_json(),
+            Err(rejected) if is_for_scripts => rejected.as_json(),
             Err(rejected) => rejected.as_page(),
         };
         let headers = response.headers_mut();
@@ -128,9 +128,9 @@ impl AuthorizationServer {
         response
     }
 
-    async fn route(&self, head: &Parts, body: Incoming) -> Routed {
+    async fn route(&self, head: &Parts, body: Incoming) -> SsoRouteResult {
         let whole = Limited::new(body, BODY_BYTES_MAX).collect();
-        let body = match tokio::time::timeout(self.probe.gate.deadlines().body, whole).await {
+        let body = match tokio::time::timeout(self.probe.gateway.deadlines().body, whole).await {
             Ok(Ok(body)) => body.to_bytes(),
             Ok(Err(_)) | Err(_) => {
                 return Err(Rejected::request(
@@ -235,11 +235,11 @@ impl AuthorizationServer {
 
     /// Whether a new sign-in can be bound to a key.
     fn offers_dpop(&self) -> bool {
-        let (people, version) = (
-            &self.broker.people,
+        let (sso, version) = (
+            &self.broker.sso,
             self.broker.store.replica.read(State::version),
         );
-        (people.dpop || people.require_dpop) && version >= SENDERS
+        (sso.dpop || sso.require_dpop) && version >= SENDERS
     }
 
     /// Adds what RFC 9449 and RFC 9728 say about proofs of possession to a metadata document.
@@ -250,7 +250,7 @@ impl AuthorizationServer {
                 json!(dpop::ALGORITHMS),
             );
             if members.contains_key("resource") {
-                let is_required = self.broker.people.require_dpop;
+                let is_required = self.broker.sso.require_dpop;
                 members.insert(
                     "dpop_bound_access_tokens_required".into(),
                     is_required.into(),

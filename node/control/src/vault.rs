@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 use tollbook_gate::token::Token;
 use tollbook_raft::Replica;
 use tollbook_state::command::{CredentialId, CredentialPut, CredentialVersion, GrantId};
@@ -22,18 +22,18 @@ use self::keys::SealKeys;
 use crate::config::SealConfig;
 use crate::dir::Dir;
 
+mod approval_arguments;
 mod keys;
 mod payloads;
 mod plugin;
 mod proof;
-mod requests;
 mod rotate;
 mod signing;
 
 pub(crate) use self::keys::by;
 pub(crate) use self::payloads::{VaultSecrets, read_secret};
 pub(crate) use self::proof::{ASK, hook};
-pub(crate) use self::rotate::{RotateError, keep_sealed, key_put, new_id, rotate};
+pub(crate) use self::rotate::{RotateError, key_put, new_id, reencrypt_after_rotation, rotate};
 pub(crate) use self::signing::VaultSigningKeys;
 
 /// The minimum interval between checks of the stored keys and credentials.
@@ -62,7 +62,7 @@ impl std::fmt::Debug for Vault {
 }
 
 /// Whether this node can decrypt the stored credentials.
-pub(crate) enum SealStanding {
+pub(crate) enum VaultAccess {
     /// This node lacks the key-encryption key.
     Closed,
     /// There is no data key yet.
@@ -90,16 +90,16 @@ impl Vault {
     }
 
     /// Whether this node can unwrap all data keys.
-    pub(crate) fn standing(&self) -> SealStanding {
+    pub(crate) fn standing(&self) -> VaultAccess {
         let Some(row) = self.replica.read(|state| state.vault().cloned()) else {
-            return SealStanding::Empty;
+            return VaultAccess::Empty;
         };
         let opens =
             |key: &tollbook_state::command::WrappedDataKey| self.unwrapped(&row, key.number);
         if row.keys.iter().all(|key| opens(key).is_ok()) {
-            SealStanding::Open
+            VaultAccess::Open
         } else {
-            SealStanding::Closed
+            VaultAccess::Closed
         }
     }
 
@@ -142,7 +142,7 @@ impl Vault {
                 if self.unwrapped(row, key.number).is_ok() {
                     continue;
                 }
-                match self.keys.unwrap_outside(key.number, &key.wrapped).await {
+                match self.keys.unwrap_with_plugin(key.number, &key.wrapped).await {
                     Some(Ok(opened)) => self.remember(&key.wrapped, &opened),
                     Some(Err(error)) => {
                         let error: &dyn std::error::Error = &error;
@@ -308,19 +308,19 @@ fn find<'s>(state: &'s State, grant: &GrantId, reference: &Reference) -> Option<
 
 /// Tracks whether this node can decrypt all credentials, and marks it as not ready if it cannot.
 /// Runs until the node stops.
-pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
-    let mut changes = gate.replica.changes();
+pub(crate) async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
+    let mut changes = gateway.replica.changes();
     let mut was_closed = false;
     loop {
         vault.forget();
-        let mut is_closed = matches!(vault.standing(), SealStanding::Closed);
+        let mut is_closed = matches!(vault.standing(), VaultAccess::Closed);
         if is_closed {
-            gate.health.set_sealed(true);
+            gateway.health.set_sealed(true);
             vault.keys.look();
             vault.open_outside().await;
-            is_closed = matches!(vault.standing(), SealStanding::Closed);
+            is_closed = matches!(vault.standing(), VaultAccess::Closed);
         }
-        gate.health.set_sealed(is_closed);
+        gateway.health.set_sealed(is_closed);
         if is_closed && !was_closed {
             tracing::warn!("this node cannot decrypt the credentials; see `tollbook seal status`");
         }
@@ -334,10 +334,10 @@ pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = again => {}
-            () = gate.health.stopping.cancelled() => return,
+            () = gateway.health.stopping.cancelled() => return,
         }
         // Pause, so that a burst of changes causes only one check.
-        if gate.health.stops_within(VAULT_CHECK_EVERY).await {
+        if gateway.health.stops_within(VAULT_CHECK_EVERY).await {
             return;
         }
     }

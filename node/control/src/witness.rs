@@ -84,7 +84,9 @@ async fn newest(
     Segment(origin_hash): Segment<String>,
 ) -> Response {
     let tell = witness.tell;
-    let kept = tokio::task::spawn_blocking(move || dir::read_kept(&witness.kept, &origin_hash));
+    let kept = tokio::task::spawn_blocking(move || {
+        dir::read_saved_checkpoint(&witness.kept, &origin_hash)
+    });
     match kept.await {
         Ok(Ok(Some(note))) => note.into_response(),
         Ok(Ok(None)) => StatusCode::NOT_FOUND.into_response(),
@@ -103,7 +105,7 @@ pub fn cosign(witness: &Witness, request: &str) -> Result<String, WitnessError> 
 
 /// Maps an error to the protocol's response. Unless it is the client's fault, the operator is told.
 fn refuse(error: &WitnessError, tell: fn(&str)) -> Response {
-    if error.is_verdict() {
+    if error.is_decision() {
         tell(&error.to_string());
     }
     let status = match error {

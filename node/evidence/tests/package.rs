@@ -265,8 +265,8 @@ fn a_wrong_key_is_explained_and_never_repeated() {
 #[ignore = "needs the programs `age` and `age-keygen`; `make peers` runs it"]
 fn the_standard_tool_opens_the_payloads() {
     let site = Site::new();
-    let run = |program: &str, args: &[&str]| {
-        let mut command = Command::new(program);
+    let run = |executable: &str, args: &[&str]| {
+        let mut command = Command::new(executable);
         let output = command.args(args).current_dir(site.path("")).output();
         let output = output.unwrap();
         assert!(output.status.success(), "{output:?}");

@@ -124,12 +124,14 @@ pub fn due(state: &State, after: Micros, now: Micros) -> Vec<Notification> {
     let mut all = approvals(state, after, now);
     all.extend(quarantines(state, after));
     all.extend(expiries(state, after, now));
-    let broken = state.broken_glass().filter(|broken| after < broken.time);
+    let broken = state
+        .last_break_glass()
+        .filter(|broken| after < broken.time);
     all.extend(broken.map(|broken| {
         let key = broken.time.0.to_string();
         Notification::new(NotificationKind::BreakGlass, broken.time, key)
             .with("reason", &broken.reason)
-            .with("two_person", state.second_person().name())
+            .with("two_person", state.two_person().name())
     }));
     all.sort_by_key(|one| one.time);
     all
@@ -206,10 +208,8 @@ pub fn expiring_tokens(state: &State, after: Micros, now: Micros) -> [BTreeMap<&
         let had_time = grant.created.0.saturating_add(EXPIRY_NOTICE_US) < expires.0;
         (had_time && grant.has_token()).then_some((&*grant.label, expires))
     });
-    let roles = state
-        .staff()
-        .filter(|role| !state.is_sso_role(&role.person));
-    let roles = roles.map(|role| (&*role.person, role.expires));
+    let roles = state.staff().filter(|role| !state.is_sso_role(&role.user));
+    let roles = roles.map(|role| (&*role.user, role.expires));
     let roles = roles.filter(|(_, expires)| from < *expires && *expires <= until);
     [grants.collect(), roles.collect()]
 }

@@ -13,7 +13,7 @@ const ATTEMPTS_MAX: u32 = 4;
 
 /// Why a witness did not sign.
 #[derive(Debug, thiserror::Error)]
-pub enum NotWitnessed {
+pub enum CosignatureError {
     /// The witness has signed more records than this copy of the log has.
     #[error(
         "the witness has signed {known} records of this audit log, more than this copy has; the \
@@ -68,13 +68,13 @@ pub fn submission_url(mut witness: Url) -> Url {
 
 impl WitnessExchange {
     /// The body of the next request, for the newest checkpoint of the log in `dir`. Blocks.
-    pub fn request(&mut self, dir: &Path) -> Result<String, NotWitnessed> {
+    pub fn request(&mut self, dir: &Path) -> Result<String, CosignatureError> {
         self.attempts += 1;
         if self.attempts > ATTEMPTS_MAX {
-            return Err(NotWitnessed::Moving);
+            return Err(CosignatureError::Moving);
         }
-        let growth = match dir::prove_growth_from(dir, self.known) {
-            Err(ProveError::Unknown) => return Err(NotWitnessed::Ahead { known: self.known }),
+        let growth = match dir::prove_consistency_from(dir, self.known) {
+            Err(ProveError::Unknown) => return Err(CosignatureError::Ahead { known: self.known }),
             growth => growth?,
         };
         let body = growth.to_string();
@@ -88,7 +88,7 @@ impl WitnessExchange {
         &mut self,
         status: StatusCode,
         body: &[u8],
-    ) -> Result<Option<String>, NotWitnessed> {
+    ) -> Result<Option<String>, CosignatureError> {
         let (text, known) = (String::from_utf8_lossy(body), self.known);
         match (status, text.trim_end().parse()) {
             (StatusCode::OK, _) if text.starts_with("\u{2014} ") => {
@@ -98,10 +98,10 @@ impl WitnessExchange {
             // different ones. Until 2026 the protocol reported this as a conflict with the same
             // size.
             (StatusCode::UNPROCESSABLE_ENTITY, _) if known > 0 => {
-                Err(NotWitnessed::Forked { known })
+                Err(CosignatureError::Forked { known })
             }
             (StatusCode::CONFLICT, Ok(size)) if size == known && known > 0 => {
-                Err(NotWitnessed::Forked { known })
+                Err(CosignatureError::Forked { known })
             }
             (StatusCode::CONFLICT, Ok(size)) => {
                 self.known = size;
@@ -109,7 +109,7 @@ impl WitnessExchange {
             }
             (_, _) => {
                 let text = text.chars().filter(|c| !c.is_control()).take(200).collect();
-                Err(NotWitnessed::Refused { status, text })
+                Err(CosignatureError::Refused { status, text })
             }
         }
     }

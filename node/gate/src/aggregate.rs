@@ -29,10 +29,10 @@ use tollbook_mcp::{Era, MalformedKind, Message, MessageHead, reply};
 pub(crate) use self::client::{AggregateClient, Rewritten};
 use self::lists::MergedList;
 pub use self::tool_lists::{ListStatus, list_status};
-use crate::answer::refusal::{Asker, Refusal};
-use crate::answer::reply::{Answer, Reply};
+use crate::answer::refusal::{Refusal, RequesterInfo};
+use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::{Call, CallKind};
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::read::Received;
 
 const SWEEP_EVERY: Duration = Duration::from_secs(10);
@@ -42,22 +42,22 @@ const SWEEP_EVERY: Duration = Duration::from_secs(10);
 pub(crate) async fn rewrite(
     mut client: AggregateClient,
     received: Received,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Rewritten {
     let (asker, rewritten) = match received {
         Received::Batch(_) => (
-            Asker::UNREAD,
+            RequesterInfo::UNREAD,
             Err(Refusal::Malformed(MalformedKind::Batch.at(0))),
         ),
         Received::Call(call) => {
             let (asker, rewritten) = (call.asker(), route(&mut client, &call, answer).await);
             // Recycle this message's buffer for the next one.
-            drop(call.into_body(&client.gate.readers));
+            drop(call.into_body(&client.gateway.readers));
             (asker, rewritten)
         }
     };
     rewritten.unwrap_or_else(|refusal| {
-        client.gate.note_refusal(&client.whole, &refusal);
+        client.gateway.note_refusal(&client.whole, &refusal);
         Rewritten::Reply(refusal.reply(&asker))
     })
 }
@@ -65,7 +65,7 @@ pub(crate) async fn rewrite(
 async fn route(
     client: &mut AggregateClient,
     call: &Call,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
     client.enter(call)?;
     let client = &*client;
@@ -76,8 +76,8 @@ async fn route(
         client
             .session
             .iter()
-            .for_each(|it| client.gate.sessions.merged.remove(it));
-        Box::pin(servers::end_all(&client.gate)).await;
+            .for_each(|it| client.gateway.sessions.merged.remove(it));
+        Box::pin(servers::end_all(&client.gateway)).await;
         return Ok(Rewritten::Reply(Reply::empty(StatusCode::OK)));
     };
     match message.head() {
@@ -100,7 +100,7 @@ async fn request(
     client: &AggregateClient,
     method: &str,
     message: &Message,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
     let own = match method {
         "initialize" => handshake::initialize(client, message).await,
@@ -109,17 +109,17 @@ async fn request(
         "logging/setLevel" => handshake::set_level(client, message).await,
         TOOLS_LIST => tools::list(client, message).await,
         LISTEN if client.era() == Era::Modern => stream::listen(client, message, answer).await,
-        _ => return judged(client, method, message, answer).await,
+        _ => return evaluated(client, method, message, answer).await,
     };
     own.map(Rewritten::Reply)
 }
 
 /// Handles the methods that a policy allows or denies as a whole.
-async fn judged(
+async fn evaluated(
     client: &AggregateClient,
     method: &str,
     message: &Message,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
     let (parts, text) = (client.check_active()?, message.json().text());
     let allowing = client.allowing(&parts, method).await;
@@ -168,14 +168,15 @@ fn no_server(client: &AggregateClient) -> Reply {
 }
 
 /// Ends idle sessions and drops unused lists, until the node stops.
-pub(crate) async fn end_idle_sessions(gate: Arc<Gate>) {
-    while !gate.health.stops_within(SWEEP_EVERY).await {
-        let now = gate.clock.moment();
-        gate.sessions.merged.sweep(now);
-        gate.sessions.catalog.sweep(now);
-        gate.health
+pub(crate) async fn end_idle_sessions(gateway: Arc<Gateway>) {
+    while !gateway.health.stops_within(SWEEP_EVERY).await {
+        let now = gateway.clock.moment();
+        gateway.sessions.merged.sweep(now);
+        gateway.sessions.catalog.sweep(now);
+        gateway
+            .health
             .stopping
-            .run_until_cancelled(servers::end_all(&gate))
+            .run_until_cancelled(servers::end_all(&gateway))
             .await;
     }
 }

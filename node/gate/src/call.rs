@@ -16,9 +16,9 @@ use tollbook_state::command::{CallId, Decision, Element, Handle};
 use tollbook_upstream::clock::Moment;
 
 use crate::answer::receipt::ReceiptDraft;
-use crate::answer::refusal::{Asker, Refusal};
+use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::readers::Readers;
-use crate::sessions::resumable::Debt;
+use crate::sessions::resumable::ResumableCall;
 use crate::sessions::session::Session;
 
 /// How the pipeline handles a message.
@@ -27,7 +27,7 @@ pub(crate) enum CallKind {
     /// An unknown notification, which is not forwarded.
     Dropped,
     /// Evaluated by the policy, recorded and forwarded. Its outcome is recorded too.
-    Judged,
+    Evaluated,
     /// `tools/list`: forwarded, filtered, recorded.
     List,
     /// Opens a stream of server-initiated messages. Evaluated and recorded when it opens.
@@ -77,7 +77,7 @@ pub(crate) enum CallContent {
     /// A DELETE, which ends a session and has no body.
     EndSession,
     /// A GET: the legacy era's `subscriptions/listen`, or the resumption of a broken stream.
-    Listen { rest_of: Option<Arc<Debt>> },
+    Listen { rest_of: Option<Arc<ResumableCall>> },
 }
 
 impl Call {
@@ -125,10 +125,10 @@ impl Call {
     }
 
     /// The data that is needed to respond to the call.
-    pub(crate) fn asker(&self) -> Asker {
+    pub(crate) fn asker(&self) -> RequesterInfo {
         match self.message() {
             Some(message) => asker(message, self.wire.era),
-            None => Asker::UNREAD,
+            None => RequesterInfo::UNREAD,
         }
     }
 
@@ -160,7 +160,7 @@ impl Call {
     }
 
     /// The call whose stream this GET resumes.
-    pub(crate) fn rest_of(&self) -> Option<Arc<Debt>> {
+    pub(crate) fn rest_of(&self) -> Option<Arc<ResumableCall>> {
         match &self.content {
             CallContent::Listen { rest_of } => rest_of.clone(),
             CallContent::EndSession | CallContent::Message(_) => None,
@@ -301,13 +301,13 @@ pub(crate) fn handle(text: &str) -> Handle {
 
 /// The data needed to respond to a message. The ID of a response is the server's, so it is left
 /// out.
-pub(crate) fn asker(message: &Message, era: Era) -> Asker {
+pub(crate) fn asker(message: &Message, era: Era) -> RequesterInfo {
     let id = match message.head() {
         MessageHead::Request { id, .. } => Some(id.clone()),
         MessageHead::Notification { .. } | MessageHead::Response { .. } => None,
     };
     let waits = id.is_some();
-    Asker { id, era, waits }
+    RequesterInfo { id, era, waits }
 }
 
 /// UUIDv7: ordered by time, unique across nodes.

@@ -14,7 +14,7 @@ use tollbook_mcp::{Message, ToolCall};
 use tollbook_policy::{AuditLevel, Capture, CaptureRule, Policy};
 use tollbook_raft::Replica;
 use tollbook_state::command::{
-    CallId, CaptureLevel, Captured, Clear, EVIDENCE, GrantId, NotCaptured, PAYLOADS,
+    CallId, CaptureLevel, Captured, EVIDENCE, GrantId, NotCaptured, PAYLOADS, PlaintextArgument,
 };
 use tollbook_state::{State, StoredDayKey};
 
@@ -111,9 +111,9 @@ impl WantedEvidence {
     }
 
     /// The values that are recorded in plain text.
-    pub(crate) fn clear(self, call: CallId) -> impl Iterator<Item = Clear> {
+    pub(crate) fn clear(self, call: CallId) -> impl Iterator<Item = PlaintextArgument> {
         let shown = self.shown.into_iter();
-        shown.map(move |(path, value)| Clear { call, path, value })
+        shown.map(move |(path, value)| PlaintextArgument { call, path, value })
     }
 }
 

@@ -24,25 +24,25 @@ use tollbook_mcp::{Message, sse};
 use tollbook_state::command::Status;
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
-use tollbook_upstream::headers::Forms;
+use tollbook_upstream::headers::AcceptedFormats;
 
-use self::classify::{JudgedReply, as_event, form, judge_ending, judge_whole};
-use self::exchange::{Came, Exchange, ReplyHead};
+use self::classify::{ClassifiedResponse, as_event, classify_buffered, classify_ending, form};
+use self::exchange::{Exchange, ReceivedResponse, ReplyHead};
 pub(crate) use self::list_changed::opens_notices;
 pub(crate) use self::listen::open;
 pub(crate) use self::listing::list;
 pub(crate) use self::send::get_credentials;
-use self::stream::{Ending, Gathered};
+use self::stream::{BufferedStream, Ending};
 use crate::answer::refusal::Refusal;
-use crate::answer::reply::{Answer, JSON, Reply};
-use crate::answer::upstream_error::Trouble;
+use crate::answer::reply::{JSON, Reply, ResponseSender};
+use crate::answer::upstream_error::UpstreamFailure;
 use crate::call::Call;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::SESSION_ID;
 use crate::metrics;
-use crate::record::ledger::{Admitted, Ended};
-use crate::sessions::resumable::Debt;
+use crate::record::ledger::{Admitted, CallOutcome};
+use crate::sessions::resumable::ResumableCall;
 use crate::sessions::session::{ID_BYTES_MAX, Session};
 
 /// The notification that completes a session's handshake.
@@ -51,10 +51,10 @@ const BEGINS: &str = "notifications/initialized";
 /// How a forwarded call ended, and what the client receives once the outcome is recorded.
 #[derive(Debug)]
 pub(crate) struct Forwarded {
-    pub(crate) outcome: Ended,
+    pub(crate) outcome: CallOutcome,
     pub(crate) reply: Result<Reply, Refusal>,
     /// Set if the client may resume the call's stream.
-    debt: Option<Arc<Debt>>,
+    debt: Option<Arc<ResumableCall>>,
     /// True if the response came from the server, not from the gateway.
     is_servers: bool,
 }
@@ -71,13 +71,14 @@ impl Forwarded {
 
 /// Counts an outcome in the metrics, and stores it in `answer` for the call's trace.
 fn count_outcome(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
-    outcome: &Ended,
-    (answer, after_us): (&mut Answer, u64),
+    outcome: &CallOutcome,
+    (answer, after_us): (&mut ResponseSender, u64),
 ) {
     let (status, duration_us) = (outcome.status, outcome.duration_us);
-    gate.metrics
+    gateway
+        .metrics
         .ended(grant.server, status, outcome.cause.as_deref(), duration_us);
     answer.upstream = Some(TracedUpstream {
         after_us,
@@ -88,16 +89,16 @@ fn count_outcome(
 
 /// Sends an admitted call once, and follows it to its end.
 pub(crate) async fn forward(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     admitted: &Admitted,
     call: Call,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Forwarded {
-    let began = gate.clock.moment();
+    let began = gateway.clock.moment();
     let after_us = began.micros_since(call.received());
-    gate.metrics.admitted(grant.server, after_us);
-    let mut exchange = Exchange::new(gate, grant, &call).await;
+    gateway.metrics.admitted(grant.server, after_us);
+    let mut exchange = Exchange::new(gateway, grant, &call).await;
     exchange.is_of_call = true;
     // A response is inspected as received, and gets its position and commitment afterwards.
     match &admitted.inspector {
@@ -108,51 +109,51 @@ pub(crate) async fn forward(
         }
     }
     let came = exchange.send(call, admitted.send_by(), answer).await;
-    let (mut judged, bytes) = match came {
-        Err(judged) => {
-            let bytes = judged.bytes;
-            (judged, bytes)
+    let (mut classified, bytes) = match came {
+        Err(classified) => {
+            let bytes = classified.bytes;
+            (classified, bytes)
         }
-        Ok(Came::Whole { head, body }) => {
+        Ok(ReceivedResponse::Whole { head, body }) => {
             let bytes = counted(body.len());
-            let _turn = gate.places.to_read(body.len()).await;
-            (judge_whole(&exchange, head.reply, &body), bytes)
+            let _turn = gateway.places.to_read(body.len()).await;
+            (classify_buffered(&exchange, head.reply, &body), bytes)
         }
-        Ok(Came::Stream { head, body }) => {
+        Ok(ReceivedResponse::Stream { head, body }) => {
             // A client that does not accept events cannot resume a stream.
-            if exchange.forms() != Forms::Json {
+            if exchange.forms() != AcceptedFormats::Json {
                 exchange.owe(admitted, began);
             }
             let (ending, bytes) = follow(&exchange, head, body, answer).await;
             let is_resumable = matches!(ending, Ending::Resumable);
             // The client resumes on another stream, as the protocol specifies.
-            let judged = if is_resumable && exchange.follows.is_some() {
-                JudgedReply::new(Status::Detached, Ok(Reply::empty(StatusCode::OK)))
+            let classified = if is_resumable && exchange.follows.is_some() {
+                ClassifiedResponse::new(Status::Detached, Ok(Reply::empty(StatusCode::OK)))
             } else {
-                judge_ending(shaped(answer, ending))
+                classify_ending(shaped(answer, ending))
             };
-            (judged, counted(bytes))
+            (classified, counted(bytes))
         }
     };
-    if judged.handed.asks && judged.handed.handles.is_empty() {
-        judged.handed.again = exchange.sent.again(&gate.readers);
+    if classified.handed.asks && classified.handed.handles.is_empty() {
+        classified.handed.again = exchange.sent.again(&gateway.readers);
     }
-    let outcome = Ended {
-        status: judged.status,
-        never_reached: judged.never_reached,
-        cause: judged.cause,
+    let outcome = CallOutcome {
+        status: classified.status,
+        never_reached: classified.never_reached,
+        cause: classified.cause,
         bytes,
-        duration_us: gate.clock.moment().micros_since(began),
-        handed: judged.handed,
-        evidence: judged.evidence,
+        duration_us: gateway.clock.moment().micros_since(began),
+        handed: classified.handed,
+        evidence: classified.evidence,
         credentials: exchange.sent.credentials.lock().clone(),
     };
-    count_outcome(gate, grant, &outcome, (answer, after_us));
-    let reply = judged.reply.map(|reply| typed(answer, reply));
+    count_outcome(gateway, grant, &outcome, (answer, after_us));
+    let reply = classified.reply.map(|reply| typed(answer, reply));
     Forwarded {
         outcome,
         reply,
-        is_servers: judged.is_servers,
+        is_servers: classified.is_servers,
         debt: exchange.follows.map(|follows| follows.debt),
     }
 }
@@ -163,9 +164,9 @@ async fn follow(
     exchange: &Exchange<'_>,
     head: ReplyHead,
     body: ReplyBody,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> (Ending, usize) {
-    if exchange.forms() != Forms::Json {
+    if exchange.forms() != AcceptedFormats::Json {
         answer.begin(head.reply);
     }
     // Boxed, because the future is large and most responses are not streams.
@@ -173,7 +174,7 @@ async fn follow(
 }
 
 /// Formats the ending as an event if the client is receiving a stream.
-fn shaped(answer: &Answer, ending: Ending) -> Ending {
+fn shaped(answer: &ResponseSender, ending: Ending) -> Ending {
     if answer.begun() {
         as_event(ending)
     } else {
@@ -182,7 +183,7 @@ fn shaped(answer: &Answer, ending: Ending) -> Ending {
 }
 
 /// Adds the JSON content type to a non-streamed response that has a body but no type.
-fn typed(answer: &Answer, reply: Reply) -> Reply {
+fn typed(answer: &ResponseSender, reply: Reply) -> Reply {
     if answer.begun() || reply.body.is_empty() || reply.headers.contains_key(CONTENT_TYPE) {
         reply
     } else {
@@ -196,55 +197,55 @@ fn counted(bytes: usize) -> u64 {
 
 /// Forwards an unrecorded message, and relays its response.
 pub(crate) async fn pass(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     call: Call,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
-    get_credentials(gate, grant).await?;
-    let send_by = gate.clock.moment().after(gate.deadlines().admit);
+    get_credentials(gateway, grant).await?;
+    let send_by = gateway.clock.moment().after(gateway.deadlines().admit);
     if call.method() == LISTEN {
-        let opened = open(gate, grant, send_by, call, answer).await;
+        let opened = open(gateway, grant, send_by, call, answer).await;
         return opened.follow(answer).await.map_err(unrecorded);
     }
     if call.asker().id.is_none() {
-        return Box::pin(tell(gate, grant, call, send_by, answer)).await;
+        return Box::pin(tell(gateway, grant, call, send_by, answer)).await;
     }
-    let exchange = Exchange::new(gate, grant, &call).await;
+    let exchange = Exchange::new(gateway, grant, &call).await;
     let opens_session = call.method() == "initialize";
     match exchange.send(call, send_by, answer).await {
-        Err(judged) => Err(unrecorded(judged.refusal())),
-        Ok(Came::Whole { head, body }) => {
+        Err(classified) => Err(unrecorded(classified.refusal())),
+        Ok(ReceivedResponse::Whole { head, body }) => {
             let (reply, body) = if opens_session {
                 let told = list_changed::announced(&exchange, &body).map_or(body, Bytes::from);
                 (seal(&exchange, head, &told)?, told)
             } else {
                 (head.reply, body)
             };
-            judge_whole(&exchange, reply, &body)
+            classify_buffered(&exchange, reply, &body)
                 .reply
                 .map_err(unrecorded)
         }
-        Ok(Came::Stream { head, body }) if opens_session => {
+        Ok(ReceivedResponse::Stream { head, body }) if opens_session => {
             let gathered = stream::gather(&exchange, body).await;
-            let Gathered { before, last } = gathered.map_err(Refusal::UpstreamBroken)?;
+            let BufferedStream { before, last } = gathered.map_err(Refusal::UpstreamBroken)?;
             let data = last.data.as_deref().unwrap_or_default();
             let reply = seal(&exchange, head, data)?;
             let told = list_changed::announced(&exchange, data);
-            if exchange.forms() == Forms::Json {
+            if exchange.forms() == AcceptedFormats::Json {
                 let message = told.unwrap_or_else(|| data.to_vec());
                 return Ok(form(&exchange, reply, message.into()));
             }
-            let told = told.map(|told| sse::one_reading(sse::with_data(&last, &told)));
+            let told = told.map(|told| sse::escape_extra_line_breaks(sse::with_data(&last, &told)));
             Ok(reply.body([before, told.unwrap_or(last.raw)].concat()))
         }
-        Ok(Came::Stream { head, body }) => {
+        Ok(ReceivedResponse::Stream { head, body }) => {
             let (mut ending, _bytes) = follow(&exchange, head, body, answer).await;
             // A request that can simply be repeated is never resumed.
             if matches!(ending, Ending::Resumable) {
-                ending = Ending::Trouble(Trouble::Ended);
+                ending = Ending::Trouble(UpstreamFailure::Ended);
             }
-            let reply = judge_ending(shaped(answer, ending)).reply;
+            let reply = classify_ending(shaped(answer, ending)).reply;
             let reply = reply.map_err(unrecorded)?;
             Ok(typed(answer, reply))
         }
@@ -255,24 +256,26 @@ pub(crate) async fn pass(
 /// the end of a session. Clients treat anything but an empty 202 for a message as the end of their
 /// connection, so they get that, whatever the server said.
 async fn tell(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     call: Call,
     send_by: Moment,
-    answer: &Answer,
+    answer: &ResponseSender,
 ) -> Result<Reply, Refusal> {
     let cancelled = call.message().and_then(Message::cancelled);
     let (is_message, begins) = (call.message().is_some(), call.method() == BEGINS);
-    let exchange = Exchange::new(gate, grant, &call).await;
+    let exchange = Exchange::new(gateway, grant, &call).await;
     let told = exchange.send(call, send_by, answer).await;
     if let Some(id) = cancelled {
-        exchange::call_off(gate, grant, exchange.session(), &id);
+        exchange::call_off(gateway, grant, exchange.session(), &id);
     }
     match told {
-        Ok(Came::Whole { head, .. } | Came::Stream { head, .. }) if !is_message => {
+        Ok(ReceivedResponse::Whole { head, .. } | ReceivedResponse::Stream { head, .. })
+            if !is_message =>
+        {
             Ok(Reply::empty(head.reply.status))
         }
-        Ok(Came::Whole { head, .. } | Came::Stream { head, .. }) => {
+        Ok(ReceivedResponse::Whole { head, .. } | ReceivedResponse::Stream { head, .. }) => {
             let status = head.reply.status;
             if !status.is_success() {
                 let server = exchange.server();
@@ -281,11 +284,11 @@ async fn tell(
             Ok(Reply::empty(StatusCode::ACCEPTED))
         }
         // Report a lost handshake, which breaks the session, and a session that no longer exists.
-        Err(judged) if !is_message || judged.never_reached && begins => {
-            Err(unrecorded(judged.refusal()))
+        Err(classified) if !is_message || classified.never_reached && begins => {
+            Err(unrecorded(classified.refusal()))
         }
-        Err(judged) => {
-            let refusal = judged.refusal();
+        Err(classified) => {
+            let refusal = classified.refusal();
             if refusal == Refusal::SessionUnknown {
                 return Err(refusal);
             }
@@ -312,18 +315,18 @@ fn seal(exchange: &Exchange<'_>, head: ReplyHead, answer: &[u8]) -> Result<Reply
     let Some(upstream_id) = head.session else {
         return Ok(head.reply);
     };
-    let (gate, grant) = (exchange.gate, exchange.grant);
+    let (gateway, grant) = (exchange.gateway, exchange.grant);
     let protocol = exchange::negotiated(answer).unwrap_or_default();
     let session = Session {
         upstream_id,
         protocol,
-        owner: grant.is_served_here().then_some(gate.sessions.node),
+        owner: grant.is_served_here().then_some(gateway.sessions.node),
     };
-    let sealed = gate.sessions.key.seal(&session, grant.id, grant.server);
+    let sealed = gateway.sessions.key.seal(&session, grant.id, grant.server);
     let value = sealed.and_then(|text| HeaderValue::try_from(text).ok());
     let value = value.ok_or_else(|| {
         let limit = ID_BYTES_MAX;
-        Refusal::UpstreamBroken(exchange.note(Trouble::SessionId { limit }))
+        Refusal::UpstreamBroken(exchange.note(UpstreamFailure::SessionId { limit }))
     })?;
     Ok(head.reply.with(SESSION_ID, value))
 }

@@ -124,7 +124,7 @@ impl Grant {
 }
 
 /// The dummy hash that is compared for an unknown ID. No token hashes to it.
-const NOBODY: TokenHash = TokenHash([0; 32]);
+const NO_TOKEN: TokenHash = TokenHash([0; 32]);
 
 /// The grant ID for the gateway's own requests to a server. No token has it.
 pub(crate) const OWN: GrantId = GrantId([0; 12]);
@@ -148,7 +148,7 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
         policy: None,
         is_connected,
         presented: Presented {
-            token: PresentedToken::Token(NOBODY),
+            token: PresentedToken::Token(NO_TOKEN),
             sender: RequestSender::default(),
         },
     })
@@ -165,8 +165,8 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
     let token = proof.and_then(|_| presented(&inbound.headers, &sender));
     let token = token.map_err(Refusal::Unauthenticated)?;
     // Each listener accepts its own class of tokens. A forwarding peer has already checked that.
-    let takes_access = inbound.of_people || inbound.source.is_none();
-    let found = if token.class() == TokenClass::Grant && !inbound.of_people {
+    let takes_access = inbound.sso_listener || inbound.source.is_none();
+    let found = if token.class() == TokenClass::Grant && !inbound.sso_listener {
         Ok((GrantId(token.id()), PresentedToken::Token(token.hash())))
     } else if token.class() == TokenClass::Access && takes_access {
         signed_in(replica, &token, &sender)
@@ -188,7 +188,7 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
         }
     })?;
     // In OAuth, a token for another resource is invalid. A 401 makes the client get the right one.
-    grant.ok_or(if inbound.of_people {
+    grant.ok_or(if inbound.sso_listener {
         Refusal::Unauthenticated(Unauthenticated::Unknown)
     } else {
         Refusal::ServerUnknown
@@ -285,13 +285,13 @@ fn live<T>(
         // Use the later of the wall clock and Raft log time, which decides at admission anyway.
         let now = wall.max(state.now());
         let holder = grant.map(|grant| state.token_holder(grant));
-        let stored = holder.map_or(NOBODY, |grant| grant.token);
+        let stored = holder.map_or(NO_TOKEN, |grant| grant.token);
         let former = holder.and_then(|grant| grant.former_at(now));
         let opens = match presented.token {
             PresentedToken::Access(under, _) => state.is_signed_in(under, &id, now),
             // Compare both hashes without short-circuiting.
             PresentedToken::Token(token) => {
-                (token.0.ct_eq(&stored.0) | token.0.ct_eq(&former.unwrap_or(NOBODY).0)).into()
+                (token.0.ct_eq(&stored.0) | token.0.ct_eq(&former.unwrap_or(NO_TOKEN).0)).into()
             }
         };
         let grant = grant.filter(|_| opens).ok_or(Unauthenticated::Unknown)?;

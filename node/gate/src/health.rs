@@ -12,7 +12,7 @@ use tollbook_raft::{Members, Replica};
 use tollbook_state::MemberRole;
 use tollbook_state::Server;
 use tollbook_state::command::ServerId;
-use tollbook_upstream::clock::Stamps;
+use tollbook_upstream::clock::Timestamper;
 
 use crate::answer::refusal::Refusal;
 
@@ -23,7 +23,7 @@ const LAG: u64 = 1_000;
 
 /// A node's role in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PartInCluster {
+enum MembershipRole {
     /// Receives entries without a vote, or is not in the applied membership yet.
     Learner,
     /// Is no longer a member.
@@ -37,7 +37,7 @@ pub struct Health {
     node: u32,
     replica: Replica,
     members: Members,
-    stamps: Arc<Stamps>,
+    stamps: Arc<Timestamper>,
     /// Cancelled when the node begins to stop, and accepts no new requests.
     pub stopping: CancellationToken,
     /// Cancelled when a shutdown no longer waits for in-flight calls.
@@ -60,7 +60,7 @@ pub struct Health {
 
 impl Health {
     /// Starts out healthy. `node` is this node's ID.
-    pub fn new(node: u32, replica: Replica, members: Members, stamps: Arc<Stamps>) -> Self {
+    pub fn new(node: u32, replica: Replica, members: Members, stamps: Arc<Timestamper>) -> Self {
         Self {
             node,
             replica,
@@ -106,7 +106,7 @@ impl Health {
 
     /// Fails if this node is not a voter, because its state may then be out of date.
     pub(crate) fn check_vote(&self) -> Result<(), Refusal> {
-        if self.part() == PartInCluster::Voter {
+        if self.part() == MembershipRole::Voter {
             Ok(())
         } else {
             Err(Refusal::NoQuorum)
@@ -160,14 +160,14 @@ impl Health {
     }
 
     /// This node's role in the membership that it has applied.
-    fn part(&self) -> PartInCluster {
+    fn part(&self) -> MembershipRole {
         let me = self.node;
         self.replica.read(|state| {
             let member = state.members().nodes.iter().find(|m| m.node == me);
             match member.map(|member| member.role) {
-                Some(MemberRole::Voter) => PartInCluster::Voter,
-                None if state.is_removed(me) => PartInCluster::Removed,
-                Some(MemberRole::Learner) | None => PartInCluster::Learner,
+                Some(MemberRole::Voter) => MembershipRole::Voter,
+                None if state.is_removed(me) => MembershipRole::Removed,
+                Some(MemberRole::Learner) | None => MembershipRole::Learner,
             }
         })
     }
@@ -235,9 +235,9 @@ impl Health {
             reasons.push("no_quorum");
         }
         match self.part() {
-            PartInCluster::Learner => reasons.push("learner"),
-            PartInCluster::Removed => reasons.push("removed"),
-            PartInCluster::Voter => {}
+            MembershipRole::Learner => reasons.push("learner"),
+            MembershipRole::Removed => reasons.push("removed"),
+            MembershipRole::Voter => {}
         }
         let applied = self.replica.applied().borrow().index;
         if applied.saturating_add(LAG) < self.leader_applied.load(Ordering::Relaxed) {

@@ -25,7 +25,7 @@ mod body;
 
 use self::body::RequestBody;
 use crate::answer::receipt::ReceiptDraft;
-use crate::answer::refusal::{Asker, Refusal};
+use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::Reply;
 use crate::limits::{Deadlines, Limits};
 use crate::sender::{ClientCertificate, RequestSender, SenderFault, VerifiedProof, client_address};
@@ -105,7 +105,7 @@ pub(crate) struct Inbound {
     /// When the request headers were read.
     pub(crate) received: Moment,
     /// Whether the request came to the SSO listener.
-    pub(crate) of_people: bool,
+    pub(crate) sso_listener: bool,
     /// What the request proves about its sender.
     pub(crate) sender: RequestSender,
     /// The proof of possession that the request must use up, or a fault that no token can make up
@@ -118,7 +118,7 @@ pub(crate) struct Inbound {
 
 /// A request that was rejected before authentication.
 #[derive(Debug)]
-pub(crate) struct Unaccepted {
+pub(crate) struct RejectedInbound {
     pub(crate) refusal: Refusal,
     /// Request line and headers.
     pub(crate) head: Parts,
@@ -127,16 +127,16 @@ pub(crate) struct Unaccepted {
 
 /// Marks a request that specifies its body length in two ways, of which hyper chose one.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Twofold;
+pub(crate) struct AmbiguousLength;
 
 /// Marks a request that came to the SSO listener. It has the result of checking the request's proof
 /// of possession.
 #[derive(Clone, Debug)]
-pub(crate) struct OfPeople(pub(crate) Result<Option<VerifiedProof>, SenderFault>);
+pub(crate) struct SsoRequest(pub(crate) Result<Option<VerifiedProof>, SenderFault>);
 
 /// The hosts, origins and proxies that this node accepts.
 #[derive(Clone, Debug)]
-pub struct OwnNames {
+pub struct AllowedNames {
     /// Host names, without port, in lower case.
     pub hosts: Vec<String>,
     /// Whole origins, as browsers write them.
@@ -183,7 +183,7 @@ pub(crate) fn last_segment(path: &str) -> Option<&str> {
     Some(rest.strip_suffix('/').unwrap_or(rest))
 }
 
-impl OwnNames {
+impl AllowedNames {
     /// Whether `host` (a `Host` header) is allowed, ignoring the port.
     pub(crate) fn knows_host(&self, host: &str) -> bool {
         self.knows_name(without_port(host))
@@ -227,9 +227,9 @@ impl Inbound {
         request: Request<Incoming>,
         source: Option<IpAddr>,
         received: Moment,
-        names: &OwnNames,
+        names: &AllowedNames,
         server_named: impl FnOnce(&str) -> Option<ServerId>,
-    ) -> Result<Self, Box<Unaccepted>> {
+    ) -> Result<Self, Box<RejectedInbound>> {
         let (head, incoming) = request.into_parts();
         let body = RequestBody::new(&head.headers, incoming);
         let (sender, proof) = match source {
@@ -244,13 +244,13 @@ impl Inbound {
                 headers: head.headers,
                 source,
                 received,
-                of_people: head.extensions.get::<OfPeople>().is_some(),
+                sso_listener: head.extensions.get::<SsoRequest>().is_some(),
                 sender,
                 proof,
                 receipt: None,
                 body,
             }),
-            Err(refusal) => Err(Box::new(Unaccepted {
+            Err(refusal) => Err(Box::new(RejectedInbound {
                 refusal,
                 head,
                 body,
@@ -287,7 +287,7 @@ impl Inbound {
     }
 
     /// Finds the request's ID and era, to reject a request whose message was not parsed.
-    pub(crate) async fn sender(&mut self, limits: &Limits, deadlines: &Deadlines) -> Asker {
+    pub(crate) async fn sender(&mut self, limits: &Limits, deadlines: &Deadlines) -> RequesterInfo {
         self.body.sender(limits, deadlines).await
     }
 
@@ -302,7 +302,7 @@ impl Inbound {
     }
 }
 
-impl Unaccepted {
+impl RejectedInbound {
     /// The response for the client.
     pub(crate) async fn reply(&mut self, limits: &Limits, deadlines: &Deadlines) -> Reply {
         self.body.refuse(limits, deadlines, &self.refusal).await
@@ -313,16 +313,16 @@ impl Unaccepted {
 fn identify(
     head: &Parts,
     source: IpAddr,
-    names: &OwnNames,
+    names: &AllowedNames,
 ) -> (RequestSender, Result<Option<UsedProof>, SenderFault>) {
     let certificate = head.extensions.get::<Arc<ClientCertificate>>();
     let needs_certificate = names
         .certificate
         .as_ref()
         .is_some_and(Tls::requires_client_certificate);
-    let proof = match head.extensions.get::<OfPeople>() {
+    let proof = match head.extensions.get::<SsoRequest>() {
         _ if head.headers.contains_key(ASSERTION) => Err(SenderFault::ClientAssertion),
-        Some(OfPeople(proof)) => proof.as_ref().map(Option::as_ref).map_err(|fault| *fault),
+        Some(SsoRequest(proof)) => proof.as_ref().map(Option::as_ref).map_err(|fault| *fault),
         None if needs_certificate && certificate.is_none() => Err(SenderFault::CertificateMissing),
         None => Ok(None),
     };
@@ -337,7 +337,7 @@ fn identify(
 /// Validates a request and resolves its path. `names` is `None` if a peer has checked the host.
 fn check(
     head: &Parts,
-    names: Option<&OwnNames>,
+    names: Option<&AllowedNames>,
     server_named: impl FnOnce(&str) -> Option<ServerId>,
 ) -> Result<(Option<ServerId>, Option<AggregatePath>), Refusal> {
     check_head(head)?;
@@ -406,7 +406,7 @@ pub(crate) fn check_head(parts: &Parts) -> Result<(), Refusal> {
         return Err(Refusal::VersionUnsupported);
     }
     let is_coded_twice = parts.headers.get_all(TRANSFER_ENCODING).iter().count() > 1;
-    if is_coded_twice || parts.extensions.get::<Twofold>().is_some() {
+    if is_coded_twice || parts.extensions.get::<AmbiguousLength>().is_some() {
         return Err(Refusal::LengthTwofold);
     }
     for (header, name) in ONCE {
@@ -423,7 +423,7 @@ pub(crate) fn check_head(parts: &Parts) -> Result<(), Refusal> {
     Ok(())
 }
 
-pub(crate) fn check_host(parts: &Parts, names: &OwnNames) -> Result<(), Refusal> {
+pub(crate) fn check_host(parts: &Parts, names: &AllowedNames) -> Result<(), Refusal> {
     // In a DNS rebinding attack, a web page reaches this node under its own host name.
     let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
     if !host.is_some_and(|host| names.knows_host(host)) {
@@ -436,7 +436,7 @@ pub(crate) fn check_host(parts: &Parts, names: &OwnNames) -> Result<(), Refusal>
     Ok(())
 }
 
-fn check_names(parts: &Parts, names: &OwnNames) -> Result<(), Refusal> {
+fn check_names(parts: &Parts, names: &AllowedNames) -> Result<(), Refusal> {
     check_host(parts, names)?;
     let origin = parts
         .headers
@@ -480,7 +480,7 @@ mod tests {
 
     #[test]
     fn only_our_hosts_are_known_whatever_the_port() {
-        let names = OwnNames {
+        let names = AllowedNames {
             hosts: vec![
                 "localhost".to_owned(),
                 "127.0.0.1".to_owned(),

@@ -9,32 +9,32 @@ use arc_swap::{ArcSwap, Guard};
 
 use tollbook_upstream::clock::Clock;
 
-use self::warnings::Notices;
-use crate::inbound::OwnNames;
+use self::warnings::WarningThrottle;
+use crate::inbound::AllowedNames;
 pub use crate::tls::{Tls, TlsError, certificate_validity};
 
 /// The host names, base URL and certificate by which clients reach this node.
 #[derive(Debug)]
-pub struct Door {
+pub struct IngressSettings {
     /// The URL of the MCP listener, as clients reach it.
     pub base_url: String,
-    names: ArcSwap<OwnNames>,
-    notices: Notices,
+    names: ArcSwap<AllowedNames>,
+    notices: WarningThrottle,
     clock: Clock,
 }
 
-impl Door {
-    pub fn new(names: OwnNames, base_url: String, clock: Clock) -> Self {
+impl IngressSettings {
+    pub fn new(names: AllowedNames, base_url: String, clock: Clock) -> Self {
         Self {
             base_url,
             names: ArcSwap::from_pointee(names),
-            notices: Notices::default(),
+            notices: WarningThrottle::default(),
             clock,
         }
     }
 
     /// The allowed hosts and origins. Do not hold the guard across a wait.
-    pub fn names(&self) -> Guard<Arc<OwnNames>> {
+    pub fn names(&self) -> Guard<Arc<AllowedNames>> {
         self.names.load()
     }
 
@@ -44,7 +44,7 @@ impl Door {
     }
 
     /// Replaces the hosts, the origins and the certificate, all in one step.
-    pub fn replace(&self, names: OwnNames) {
+    pub fn replace(&self, names: AllowedNames) {
         self.names.store(Arc::new(names));
     }
 }

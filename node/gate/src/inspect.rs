@@ -9,14 +9,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use smol_str::SmolStr;
 
-use tollbook_mcp::inspect::{ServerMessage, inspect, usual_response};
+use tollbook_mcp::inspect::{ServerMessage, classify_simple_response, inspect};
 use tollbook_mcp::{reply, with_meta, with_notice};
 use tollbook_policy::{
-    Delivery, Examined, LABELS_KEY, LabelsPlace, Policy, ResultReader, write_labels,
+    Delivery, FilterOutcome, LABELS_KEY, LabelsInsertionPoint, Policy, ResultReader, write_labels,
 };
-use tollbook_state::command::{Inspected, Label, Labels, Removal};
+use tollbook_state::command::{FilteringExtent, InspectionSummary, Label, Labels};
 
-use crate::answer::refusal::Asker;
+use crate::answer::refusal::RequesterInfo;
 
 /// A larger message is inspected on another thread, because consensus shares this one.
 const INLINE_BYTES_MAX: usize = 16 << 10;
@@ -33,8 +33,9 @@ thread_local! {
 
 /// Classifies a buffered response. If the response is inspected next, it is not parsed again.
 pub(crate) fn read_reply(body: &[u8]) -> ServerMessage {
-    let usual = (body.len() <= INLINE_BYTES_MAX)
-        .then(|| READER.with_borrow_mut(|reader| reader.read(body).and_then(usual_response)));
+    let usual = (body.len() <= INLINE_BYTES_MAX).then(|| {
+        READER.with_borrow_mut(|reader| reader.read(body).and_then(classify_simple_response))
+    });
     usual
         .flatten()
         .map_or_else(|| inspect(body), ServerMessage::Response)
@@ -47,7 +48,7 @@ pub(crate) struct Inspector {
     /// The tool whose rules apply in addition to those of `*`.
     pub(crate) tool: Option<SmolStr>,
     pub(crate) labels: Labels,
-    asker: Asker,
+    asker: RequesterInfo,
     /// If true, a blocked response becomes a tool result rather than a JSON-RPC error.
     pub(crate) answers_tool: bool,
     /// If true, admission adds 1 to each label's counter, as it does for a call that asks for data.
@@ -55,12 +56,16 @@ pub(crate) struct Inspector {
     /// Bytes of text in the call's events so far, if a `size` rule limits them.
     event_bytes: AtomicU64,
     /// The findings for the next outcome.
-    found: Mutex<Inspected>,
+    found: Mutex<InspectionSummary>,
 }
 
 impl Inspector {
     /// Returns `None` if the policy has no rules or labels for the tool.
-    pub(crate) fn new(policy: &Arc<Policy>, tool: Option<&str>, asker: Asker) -> Option<Self> {
+    pub(crate) fn new(
+        policy: &Arc<Policy>,
+        tool: Option<&str>,
+        asker: RequesterInfo,
+    ) -> Option<Self> {
         let inspection = policy.inspection(tool);
         let mut labels = Labels::new();
         inspection
@@ -83,10 +88,14 @@ impl Inspector {
     pub(crate) async fn examine(&self, message: Bytes) -> Delivery {
         let inspection = self.policy.inspection(self.tool.as_deref());
         let limit = inspection.size_limit().filter(|_| self.asker.id.is_some());
-        self.judge(&message, limit).await.0
+        self.evaluate(&message, limit).await.0
     }
 
-    async fn judge(&self, message: &Bytes, limit: Option<u64>) -> (Delivery, Option<LabelsPlace>) {
+    async fn evaluate(
+        &self,
+        message: &Bytes,
+        limit: Option<u64>,
+    ) -> (Delivery, Option<LabelsInsertionPoint>) {
         let examined = if message.len() <= INLINE_BYTES_MAX {
             let inspection = self.policy.inspection(self.tool.as_deref());
             Ok(READER.with_borrow_mut(|reader| inspection.examine_in(message, reader)))
@@ -98,7 +107,7 @@ impl Inspector {
             })
             .await
         };
-        let Ok(Examined {
+        let Ok(FilterOutcome {
             delivery,
             finds,
             text_bytes,
@@ -112,7 +121,7 @@ impl Inspector {
         if let Some(limit) = limit.filter(|_| text_bytes > 0)
             && self.event_bytes.fetch_add(text_bytes, Ordering::Relaxed) + text_bytes > limit
         {
-            found.removal = Some(Removal::Redacted);
+            found.removal = Some(FilteringExtent::Redacted);
             return (Delivery::Withheld(String::new()), None);
         }
         found.text_bytes = found.text_bytes.saturating_add(text_bytes);
@@ -123,33 +132,33 @@ impl Inspector {
             }
         }
         if delivery != Delivery::Unchanged {
-            found.removal = Some(Removal::Redacted);
+            found.removal = Some(FilteringExtent::Redacted);
         }
         (delivery, labels_place)
     }
 
     /// Inspects the call's response. Returns the message to send instead, or `None` to send the
     /// original, and whether anything was redacted or blocked.
-    pub(crate) async fn answer(&self, came: &Bytes) -> (Option<Vec<u8>>, Option<Removal>) {
-        let (delivery, place) = self.judge(came, None).await;
+    pub(crate) async fn answer(&self, came: &Bytes) -> (Option<Vec<u8>>, Option<FilteringExtent>) {
+        let (delivery, place) = self.evaluate(came, None).await;
         match delivery {
             Delivery::Unchanged => (self.labelled(came, place), None),
             Delivery::Redacted(rest) => {
                 let told = with_notice(rest.as_bytes(), REDACTED_NOTICE);
                 let told = told.unwrap_or_else(|| rest.into_bytes());
                 let given = self.labelled(&told, None).unwrap_or(told);
-                (Some(given), Some(Removal::Redacted))
+                (Some(given), Some(FilteringExtent::Redacted))
             }
             Delivery::Withheld(reason) => {
-                let Asker { id, era, .. } = &self.asker;
+                let RequesterInfo { id, era, .. } = &self.asker;
                 let told = reply::withheld(self.answers_tool.then_some(*era), id.as_ref(), &reason);
-                (Some(told.body), Some(Removal::Withheld))
+                (Some(told.body), Some(FilteringExtent::Withheld))
             }
         }
     }
 
     /// Adds the labels to a result. `None` if there are no labels, or the message has no result.
-    fn labelled(&self, message: &[u8], place: Option<LabelsPlace>) -> Option<Vec<u8>> {
+    fn labelled(&self, message: &[u8], place: Option<LabelsInsertionPoint>) -> Option<Vec<u8>> {
         if self.labels.is_empty() {
             return None;
         }
@@ -162,7 +171,7 @@ impl Inspector {
     }
 
     /// Stores the removal for the outcome, with the commitment to the message delivered instead.
-    pub(crate) fn note_removal(&self, removal: Removal, delivered: Option<[u8; 32]>) {
+    pub(crate) fn note_removal(&self, removal: FilteringExtent, delivered: Option<[u8; 32]>) {
         let mut found = self.found.lock();
         (found.removal, found.delivered) = (Some(removal), delivered);
     }
@@ -175,7 +184,7 @@ impl Inspector {
     }
 
     /// Takes the findings since the last outcome.
-    pub(crate) fn take_found(&self) -> Inspected {
+    pub(crate) fn take_found(&self) -> InspectionSummary {
         let mut found = mem::take(&mut *self.found.lock());
         // An outcome that names labels refunds the prepaid 1 if its call was never sent.
         if self.is_prepaid || found.text_bytes > 0 {

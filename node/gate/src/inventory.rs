@@ -16,7 +16,7 @@ use tollbook_upstream::secret::Reference;
 
 use self::findings::Examiner;
 use crate::answer::refusal::Refusal;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 
 /// The position of a page in a paginated list.
 #[derive(Clone, Copy, Debug)]
@@ -130,7 +130,7 @@ impl<'t> Difference<'t> {
         let mut room = state.tools_of(server).count() - gone.len()..limits::TOOLS;
         let changed = page.iter().filter(|tool| {
             tool.name.len() <= limits::TOOL_NAME_BYTES
-                && (!state.is_listed_so(server, &tool.name, &tool.hash, caller.as_ref())
+                && (!state.is_listing_unchanged(server, &tool.name, &tool.hash, caller.as_ref())
                     || state.wants_text(
                         server,
                         &tool.name,
@@ -209,7 +209,7 @@ pub(crate) fn is_personal(state: &State, server: ServerId) -> bool {
 
 /// Records what has changed, and returns the entry that the grant's client gets for each tool.
 pub(crate) async fn compare(
-    gate: &Gate,
+    gateway: &Gateway,
     (server, grant): (ServerId, Option<GrantId>),
     definitions: Vec<String>,
     extent: PageExtent,
@@ -220,13 +220,13 @@ pub(crate) async fn compare(
             .filter_map(ListedTool::read)
             .collect()
     };
-    let (mut page, has_changed) = record(gate, (server, grant), read, extent).await?;
-    gate.health.set_list_failure(server, None);
+    let (mut page, has_changed) = record(gateway, (server, grant), read, extent).await?;
+    gateway.health.set_list_failure(server, None);
     if has_changed {
         // A concurrent list may have stored the same tools in a different spelling.
-        (page, _) = record(gate, (server, grant), move || page, extent).await?;
+        (page, _) = record(gateway, (server, grant), move || page, extent).await?;
     }
-    Ok(gate.replica.read(|state| {
+    Ok(gateway.replica.read(|state| {
         let is_changed = |tool: &ListedTool| {
             matches!(
                 standing(state, server, tool).0,
@@ -248,12 +248,15 @@ pub(crate) async fn compare(
 
 /// Compares a page with the inventory, and commits the difference. Returns whether there was one.
 async fn record(
-    gate: &Gate,
+    gateway: &Gateway,
     (server, grant): (ServerId, Option<GrantId>),
     page: impl FnOnce() -> Vec<ListedTool> + Send + 'static,
     extent: PageExtent,
 ) -> Result<(Vec<ListedTool>, bool), Refusal> {
-    let (turn, replica) = (gate.places.lists.acquire().await, gate.replica.clone());
+    let (turn, replica) = (
+        gateway.places.lists.acquire().await,
+        gateway.replica.clone(),
+    );
     let examined = tokio::task::spawn_blocking(move || {
         let mut page = page();
         for tool in &mut page {
@@ -269,8 +272,8 @@ async fn record(
     let Some(command) = command else {
         return Ok((page, false));
     };
-    let commit = gate.replica.commit(&command.into());
-    match tokio::time::timeout(gate.deadlines().outcome, commit).await {
+    let commit = gateway.replica.commit(&command.into());
+    match tokio::time::timeout(gateway.deadlines().outcome, commit).await {
         Ok(Ok(CommandResult::Recorded { count, .. })) => Ok((page, count > 0)),
         Ok(Ok(CommandResult::NotFound)) => Err(Refusal::Stale),
         Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::NoQuorum),

@@ -10,7 +10,7 @@ pub mod commitments;
 pub mod day_keys;
 pub mod decide;
 mod forward;
-pub mod gate;
+pub mod gateway;
 mod grants;
 pub mod health;
 pub mod inbound;

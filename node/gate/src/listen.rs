@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_rustls::server::TlsStream;
 
-use tollbook_raft::ConnectHook;
+use tollbook_raft::PeerStreamHandler;
 
 mod accept;
 mod cors;
@@ -30,14 +30,14 @@ mod worker;
 
 pub use self::accept::next_connection;
 use self::detach::carry;
-use self::shutdown::Farewell;
+use self::shutdown::ShutdownSocket;
 use self::socket::{ConnectionFacts, WatchedStream};
-pub use self::sso::{ALL_SERVERS, PeopleDoor, ProofCheck, Routes};
-pub use self::worker::Lane;
-use crate::answer::refusal::{self, Asker, Refusal, Unauthenticated};
-use crate::answer::reply::{Answer, AnswerBody, Reply};
-use crate::gate::Gate;
-use crate::inbound::{Inbound, RequestPath, Twofold};
+pub use self::sso::{ALL_SERVERS, ProofCheck, Routes, SsoEndpoint};
+pub use self::worker::ConnectionThread;
+use crate::answer::refusal::{self, Refusal, RequesterInfo, Unauthenticated};
+use crate::answer::reply::{AnswerBody, Reply, ResponseSender};
+use crate::gateway::Gateway;
+use crate::inbound::{AmbiguousLength, Inbound, RequestPath};
 use crate::ingress::Tls;
 use crate::request;
 use crate::sender::ClientCertificate;
@@ -75,10 +75,10 @@ pub async fn bind(address: &str) -> std::io::Result<TcpListener> {
 /// The body size above which a call does not run on the thread of its connection.
 const SHORT_BODY_BYTES: u64 = 16 << 10;
 
-/// How connections are distributed over threads. The [`Lane`] thread has the lowest cost per call,
-/// but with more connections the other cores do better, if there are any.
+/// How connections are distributed over threads. The [`ConnectionThread`] has the lowest cost per
+/// call, but with more connections the other cores do better, if there are any.
 #[derive(Debug)]
-pub struct Spread {
+pub struct ConnectionPlacement {
     /// How many connections stay on that thread.
     pub stay: usize,
     /// The runtime for all other connections.
@@ -88,29 +88,29 @@ pub struct Spread {
 /// Accepts connections until the node stops. Each connection is a task of the node. `people` is set
 /// for the SSO listener.
 pub async fn run(
-    gate: Arc<Gate>,
+    gateway: Arc<Gateway>,
     listener: std::net::TcpListener,
-    spread: Spread,
-    people: Option<Arc<PeopleDoor>>,
+    spread: ConnectionPlacement,
+    sso: Option<Arc<SsoEndpoint>>,
 ) {
     let listener = match TcpListener::from_std(listener) {
         Ok(listener) => listener,
-        Err(error) => return gate.health.fail(&error),
+        Err(error) => return gateway.health.fail(&error),
     };
-    let free = Arc::new(Semaphore::new(gate.limits.connections));
+    let free = Arc::new(Semaphore::new(gateway.limits.connections));
     let stay = Arc::new(Semaphore::new(spread.stay));
     let places = ConnectionSlots {
         free,
         stay,
         elsewhere: spread.elsewhere,
-        people,
+        sso,
     };
-    let stopping = &gate.health.stopping;
+    let stopping = &gateway.health.stopping;
     while let Some((stream, peer)) = stopping
         .run_until_cancelled(next_connection(&listener))
         .await
     {
-        places.take(&gate, stream, peer.ip());
+        places.take(&gateway, stream, peer.ip());
     }
     // Serve the connections in the backlog too. Closing the listener would just break them.
     let Ok(listener) = listener.into_std() else {
@@ -119,7 +119,7 @@ pub async fn run(
     for (stream, peer) in (0..BACKLOG).map_while(|_| listener.accept().ok()) {
         let stream = stream.set_nonblocking(true).map(|()| stream);
         if let Ok(stream) = stream.and_then(TcpStream::from_std) {
-            places.take(&gate, stream, peer.ip());
+            places.take(&gateway, stream, peer.ip());
         }
     }
 }
@@ -131,22 +131,22 @@ struct ConnectionSlots {
     /// Slots for connections on this thread.
     stay: Arc<Semaphore>,
     elsewhere: Handle,
-    people: Option<Arc<PeopleDoor>>,
+    sso: Option<Arc<SsoEndpoint>>,
 }
 
 impl ConnectionSlots {
     /// Serves a connection as a task of the node.
-    fn take(&self, gate: &Arc<Gate>, stream: TcpStream, source: IpAddr) {
+    fn take(&self, gateway: &Arc<Gateway>, stream: TcpStream, source: IpAddr) {
         // Over the limit the connection is closed at once: a queue here would only hide that the
         // node is full.
         let Ok(place) = Arc::clone(&self.free).try_acquire_owned() else {
-            gate.metrics.connections_refused.inc();
+            gateway.metrics.connections_refused.inc();
             return;
         };
-        let (of_task, people) = (Arc::clone(gate), self.people.clone());
+        let (of_task, sso) = (Arc::clone(gateway), self.sso.clone());
         if let Ok(here) = Arc::clone(&self.stay).try_acquire_owned() {
-            gate.tasks.spawn(async move {
-                serve(of_task, stream, source, people).await;
+            gateway.tasks.spawn(async move {
+                serve(of_task, stream, source, sso).await;
                 drop((here, place));
             });
             return;
@@ -156,37 +156,37 @@ impl ConnectionSlots {
         };
         let served = async move {
             if let Ok(stream) = TcpStream::from_std(stream) {
-                serve(of_task, stream, source, people).await;
+                serve(of_task, stream, source, sso).await;
             }
             drop(place);
         };
-        gate.tasks.spawn_on(served, &self.elsewhere);
+        gateway.tasks.spawn_on(served, &self.elsewhere);
     }
 }
 
 async fn serve(
-    gate: Arc<Gate>,
+    gateway: Arc<Gateway>,
     stream: TcpStream,
     source: IpAddr,
-    people: Option<Arc<PeopleDoor>>,
+    sso: Option<Arc<SsoEndpoint>>,
 ) {
     if stream.set_nodelay(true).is_err() {
         return;
     }
-    let Some(tls) = &gate.door.tls() else {
-        return speak(gate, stream, Some(source), None, people).await;
+    let Some(tls) = &gateway.door.tls() else {
+        return speak(gateway, stream, Some(source), None, sso).await;
     };
     // The TLS handshake has the same timeout as the request headers.
-    let handshake = shake_hands(&gate, tls, stream, people.is_some());
-    match tokio::time::timeout(gate.deadlines().head, handshake).await {
+    let handshake = shake_hands(&gateway, tls, stream, sso.is_some());
+    match tokio::time::timeout(gateway.deadlines().head, handshake).await {
         Ok(Ok(Some(stream))) => {
             let certificate = client_certificate(&stream).map(Arc::new);
-            speak(Arc::clone(&gate), stream, Some(source), certificate, people).await;
+            speak(Arc::clone(&gateway), stream, Some(source), certificate, sso).await;
         }
         Ok(Err(error)) => {
             if let Some(fault) = certificate_fault(&error) {
                 let refusal = Refusal::Unauthenticated(Unauthenticated::Sender(fault, None));
-                gate.note_stranger(Some(source), &refusal);
+                gateway.note_unauthenticated(Some(source), &refusal);
             }
             tracing::debug!(%error, "the TLS handshake of a client failed");
         }
@@ -196,7 +196,7 @@ async fn serve(
 
 /// Performs the TLS handshake. `None` if the client sent plain HTTP, and got an error response.
 async fn shake_hands(
-    gate: &Gate,
+    gateway: &Gateway,
     tls: &Tls,
     stream: TcpStream,
     is_for_browsers: bool,
@@ -211,7 +211,7 @@ async fn shake_hands(
         return stream.map(Some);
     }
     let why = "it sent plain HTTP to a TLS port; its URL must begin with `https://`";
-    gate.door.unread("tls_missing", why);
+    gateway.door.unread("tls_missing", why);
     let mut stream = WatchedStream::new(stream, Arc::default());
     let text = "This port requires TLS. The URL must begin with `https://`.";
     stream.refuse("400 Bad Request", text).await?;
@@ -220,34 +220,34 @@ async fn shake_hands(
 
 /// Serves HTTP on a connection. Without a `source`, it is from a peer that forwards a request.
 pub(crate) async fn speak<S>(
-    gate: Arc<Gate>,
+    gateway: Arc<Gateway>,
     stream: S,
     source: Option<IpAddr>,
     certificate: Option<Arc<ClientCertificate>>,
-    people: Option<Arc<PeopleDoor>>,
+    sso: Option<Arc<SsoEndpoint>>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let told = Arc::new(AtomicBool::new(false));
     let findings = Arc::<ConnectionFacts>::default();
     let service = {
-        let (gate, told) = (Arc::clone(&gate), Arc::clone(&told));
+        let (gateway, told) = (Arc::clone(&gateway), Arc::clone(&told));
         let findings = Arc::clone(&findings);
         service_fn(move |mut request: Request<Incoming>| {
-            let (gate, told) = (Arc::clone(&gate), Arc::clone(&told));
+            let (gateway, told) = (Arc::clone(&gateway), Arc::clone(&told));
             if findings.serve() {
-                request.extensions_mut().insert(Twofold);
+                request.extensions_mut().insert(AmbiguousLength);
             }
             if let Some(certificate) = &certificate {
                 request.extensions_mut().insert(Arc::clone(certificate));
             }
-            let people = people.clone();
+            let sso = sso.clone();
             async move {
-                let mut response = match people {
-                    Some(people) => Box::pin(people.answer(&gate, request, source)).await,
-                    None => answer(&gate, request, source).await,
+                let mut response = match sso {
+                    Some(sso) => Box::pin(sso.answer(&gateway, request, source)).await,
+                    None => answer(&gateway, request, source).await,
                 };
-                if gate.health.stopping.is_cancelled() {
+                if gateway.health.stopping.is_cancelled() {
                     let close = HeaderValue::from_static("close");
                     response.headers_mut().insert(CONNECTION, close);
                     told.store(true, Ordering::Relaxed);
@@ -257,23 +257,23 @@ pub(crate) async fn speak<S>(
         })
     };
     let heard = WatchedStream::new(stream, Arc::clone(&findings));
-    let socket = Farewell::new(heard, gate.health.stopping.clone(), told);
+    let socket = ShutdownSocket::new(heard, gateway.health.stopping.clone(), told);
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(gate.deadlines().head)
-        .max_buf_size(gate.limits.head_bytes)
-        .max_headers(gate.limits.headers)
+        .header_read_timeout(gateway.deadlines().head)
+        .max_buf_size(gateway.limits.head_bytes)
+        .max_headers(gateway.limits.headers)
         .serve_connection(socket, service);
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        () = gate.health.stopping.cancelled() => {
+        () = gateway.health.stopping.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
     };
     if let Some((kind, why)) = findings.why() {
-        gate.door.unread(kind, why);
+        gateway.door.unread(kind, why);
     }
     if let Err(error) = ended {
         tracing::debug!(%error, "a client connection failed");
@@ -281,34 +281,44 @@ pub(crate) async fn speak<S>(
 }
 
 /// The handler for requests that peers forward.
-pub fn peers(gate: Arc<Gate>) -> ConnectHook {
+pub fn peers(gateway: Arc<Gateway>) -> PeerStreamHandler {
     Arc::new(move |_from, channel| {
-        let gate = Arc::clone(&gate);
+        let gateway = Arc::clone(&gateway);
         Box::pin(async move {
-            speak(gate, session_routing::connection(channel), None, None, None).await;
+            speak(
+                gateway,
+                session_routing::connection(channel),
+                None,
+                None,
+                None,
+            )
+            .await;
         })
     })
 }
 
 async fn answer(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     request: Request<Incoming>,
     source: Option<IpAddr>,
 ) -> Response<AnswerBody> {
     let path = RequestPath::parse(request.uri().path());
     // A load balancer has no token, and often uses no allowed host name either.
     if path == RequestPath::Ready && source.is_some() {
-        return ready(gate, request.method()).into();
+        return ready(gateway, request.method()).into();
     }
     if path == RequestPath::Keys {
-        return Box::pin(keys(gate, request.method().clone())).await.into();
+        return Box::pin(keys(gateway, request.method().clone()))
+            .await
+            .into();
     }
     let (page, accepted) = {
-        let names = gate.door.names();
+        let names = gateway.door.names();
         let page = cors::origin(request.headers(), &names);
-        let received = gate.clock.moment();
+        let received = gateway.clock.moment();
         let named = |name: &str| {
-            gate.replica
+            gateway
+                .replica
                 .read(|state| Some(state.server_by_name(name)?.id))
         };
         (
@@ -317,21 +327,21 @@ async fn answer(
         )
     };
     let mut response = match accepted {
-        Ok(inbound) => begin(Arc::clone(gate), inbound).await,
+        Ok(inbound) => begin(Arc::clone(gateway), inbound).await,
         Err(mut unaccepted) => {
             let (refusal, head) = (&unaccepted.refusal, &unaccepted.head);
             let is_of_path = matches!(
                 refusal,
                 Refusal::MethodNotAllowed { .. } | Refusal::PathUnknown
             );
-            if is_of_path && page.is_some() && cors::is_question(head) {
+            if is_of_path && page.is_some() && cors::is_preflight(head) {
                 cors::answer(&head.headers).into()
             } else if *refusal == Refusal::PathUnknown && path == RequestPath::OAuth {
                 refusal::no_oauth().into()
             } else {
-                gate.metrics.refused(refusal);
-                gate.door.refused(refusal, head);
-                Box::pin(unaccepted.reply(&gate.limits, &gate.deadlines()))
+                gateway.metrics.refused(refusal);
+                gateway.door.refused(refusal, head);
+                Box::pin(unaccepted.reply(&gateway.limits, &gateway.deadlines()))
                     .await
                     .into()
             }
@@ -343,11 +353,11 @@ async fn answer(
 }
 
 /// The readiness response. The reasons are shown only to operators, on the admin listener.
-fn ready(gate: &Gate, method: &Method) -> Reply {
+fn ready(gateway: &Gateway, method: &Method) -> Reply {
     let mut reply = if ![Method::GET, Method::HEAD].contains(method) {
         Reply::text(StatusCode::METHOD_NOT_ALLOWED, "Use GET.")
             .with(ALLOW, HeaderValue::from_static("GET, HEAD"))
-    } else if gate.health.unready().is_empty() {
+    } else if gateway.health.unready().is_empty() {
         Reply::text(StatusCode::OK, "ready")
     } else {
         Reply::text(StatusCode::SERVICE_UNAVAILABLE, "not ready")
@@ -357,11 +367,11 @@ fn ready(gate: &Gate, method: &Method) -> Reply {
 }
 
 /// The public keys that verify assertions.
-async fn keys(gate: &Gate, method: Method) -> Reply {
+async fn keys(gateway: &Gateway, method: Method) -> Reply {
     let mut reply = if ![Method::GET, Method::HEAD].contains(&method) {
         Reply::text(StatusCode::METHOD_NOT_ALLOWED, "Use GET.")
             .with(ALLOW, HeaderValue::from_static("GET, HEAD"))
-    } else if let Some(keys) = gate.signer().published().await {
+    } else if let Some(keys) = gateway.signer().published().await {
         Reply::json(StatusCode::OK, keys.to_string())
             .with(CACHE_CONTROL, HeaderValue::from_static("max-age=60"))
     } else {
@@ -373,28 +383,28 @@ async fn keys(gate: &Gate, method: Method) -> Reply {
 }
 
 /// Runs a request through the pipeline.
-async fn begin(gate: Arc<Gate>, mut inbound: Inbound) -> Response<AnswerBody> {
-    let place = match gate.take_place() {
+async fn begin(gateway: Arc<Gateway>, mut inbound: Inbound) -> Response<AnswerBody> {
+    let place = match gateway.take_call_slot() {
         Ok(place) => place,
         Err(refusal) => {
-            let deadlines = gate.deadlines();
-            let refused = inbound.refuse(&gate.limits, &deadlines, &refusal);
+            let deadlines = gateway.deadlines();
+            let refused = inbound.refuse(&gateway.limits, &deadlines, &refusal);
             return Box::pin(refused).await.into();
         }
     };
     let is_short = is_short(&inbound);
-    let (answer, pending) = Answer::pair();
-    let of_call = Arc::clone(&gate);
+    let (answer, pending) = ResponseSender::pair();
+    let of_call = Arc::clone(&gateway);
     let call = Box::pin(async move {
         request::handle(&of_call, inbound, answer).await;
         drop(place);
     });
     // The call ended without a response, which is a bug. It may have run.
-    let fallback = || Refusal::Unsettled.reply(&Asker::UNREAD).into();
+    let fallback = || Refusal::Unsettled.reply(&RequesterInfo::UNREAD).into();
     let response = if is_short {
-        carry(&gate.tasks, call, pending).await
+        carry(&gateway.tasks, call, pending).await
     } else {
-        gate.tasks.spawn_on(call, &gate.places.elsewhere);
+        gateway.tasks.spawn_on(call, &gateway.places.elsewhere);
         pending.response().await
     };
     response.unwrap_or_else(fallback)

@@ -7,64 +7,64 @@ use tokio_util::task::TaskTracker;
 use tollbook_state::command::Micros;
 use tollbook_upstream::stdio::{self, ProcessOwner};
 
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants;
 use crate::record::refusals;
 use crate::{aggregate, outage_check, tool_poll};
 
 /// Spawns all background tasks.
-pub fn begin(gate: &Arc<Gate>, background: &TaskTracker) {
-    background.spawn(compile_policies(Arc::clone(gate)));
-    background.spawn(count_refusals(Arc::clone(gate)));
-    background.spawn(check_outages(Arc::clone(gate)));
-    background.spawn(end_programs(Arc::clone(gate)));
-    background.spawn(aggregate::end_idle_sessions(Arc::clone(gate)));
-    background.spawn(tool_poll::keep_surveying(Arc::clone(gate)));
+pub fn begin(gateway: &Arc<Gateway>, background: &TaskTracker) {
+    background.spawn(compile_policies(Arc::clone(gateway)));
+    background.spawn(count_refusals(Arc::clone(gateway)));
+    background.spawn(check_outages(Arc::clone(gateway)));
+    background.spawn(end_stdio(Arc::clone(gateway)));
+    background.spawn(aggregate::end_idle_sessions(Arc::clone(gateway)));
+    background.spawn(tool_poll::poll_periodically(Arc::clone(gateway)));
 }
 
 /// Compiles each policy as it is applied, so that the next call need not wait.
-async fn compile_policies(gate: Arc<Gate>) {
-    let mut changes = gate.replica.changes();
+async fn compile_policies(gateway: Arc<Gateway>) {
+    let mut changes = gateway.replica.changes();
     loop {
         changes.mark_unchanged();
         // A policy that does not compile denies its calls, and has already been logged.
-        drop(gate.policies.compile_all().await);
+        drop(gateway.policies.compile_all().await);
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            () = gate.health.stopping.cancelled() => return,
+            () = gateway.health.stopping.cancelled() => return,
         }
     }
 }
 
 /// Commits the counts of rejected requests once a second.
-async fn count_refusals(gate: Arc<Gate>) {
+async fn count_refusals(gateway: Arc<Gateway>) {
     loop {
-        if gate
+        if gateway
             .health
             .stops_within(refusals::REFUSALS_COMMITTED_EVERY)
             .await
         {
             return;
         }
-        gate.ledger.flush_refusals().await;
+        gateway.ledger.flush_refusals().await;
     }
 }
 
-async fn check_outages(gate: Arc<Gate>) {
-    while !gate.health.stops_within(outage_check::CHECK_EVERY).await {
-        outage_check::check(&gate).await;
+async fn check_outages(gateway: Arc<Gateway>) {
+    while !gateway.health.stops_within(outage_check::CHECK_EVERY).await {
+        outage_check::check(&gateway).await;
     }
 }
 
 /// Stops the stdio servers that are idle, or whose grant is no longer active.
-async fn end_programs(gate: Arc<Gate>) {
+async fn end_stdio(gateway: Arc<Gateway>) {
     loop {
-        if gate.health.stops_within(stdio::IDLE_CHECK_EVERY).await {
+        if gateway.health.stops_within(stdio::IDLE_CHECK_EVERY).await {
             return;
         }
-        let now = gate.replica.now();
+        let now = gateway.replica.now();
         let live = |holder: &ProcessOwner| {
-            gate.replica.read(|state| {
+            gateway.replica.read(|state| {
                 let grant = state.grant(&holder.grant);
                 let grant = grant.filter(|grant| grant.server == holder.server);
                 let server = state.server(&holder.server);
@@ -75,6 +75,6 @@ async fn end_programs(gate: Arc<Gate>) {
                     && server.is_some_and(|server| server.revision == holder.revision)
             })
         };
-        gate.servers.look_after(live);
+        gateway.servers.look_after(live);
     }
 }

@@ -12,7 +12,7 @@ use tollbook_export::is_server_failure;
 use tollbook_export::metrics::{Scrape, table};
 use tollbook_export::traces::TraceQueue;
 use tollbook_state::State;
-use tollbook_state::command::{Removal, ServerId, Status};
+use tollbook_state::command::{FilteringExtent, ServerId, Status};
 
 use crate::answer::refusal::Refusal;
 
@@ -132,10 +132,10 @@ impl Metrics {
     }
 
     /// Counts a redacted or blocked response.
-    pub(crate) fn removed(&self, removal: Removal) {
+    pub(crate) fn removed(&self, removal: FilteringExtent) {
         match removal {
-            Removal::Redacted => self.redacted.inc(),
-            Removal::Withheld => self.withheld.inc(),
+            FilteringExtent::Redacted => self.redacted.inc(),
+            FilteringExtent::Withheld => self.withheld.inc(),
         };
     }
 

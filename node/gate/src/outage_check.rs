@@ -9,10 +9,10 @@ use std::time::Duration;
 use tollbook_state::command::{GrantId, Micros, ServerId};
 use tollbook_state::{PROVIDER_TOKENS, Server, State, server_tokens};
 use tollbook_upstream::stdio::ProcessOwner;
-use tollbook_upstream::{ConnectFailure, NotSent, ProgramFailure, with_causes};
+use tollbook_upstream::{ConnectFailure, NotSent, StdioFailure, with_causes};
 
 use crate::answer::refusal::Refusal;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::ingress::certificate_validity;
 use crate::inventory::is_personal;
@@ -25,12 +25,14 @@ const NO_KEY: &str = "a key that its calls need cannot be created or decrypted; 
                       status`";
 
 /// Checks every server that has an active grant. It sends nothing.
-pub async fn check(gate: &Arc<Gate>) {
-    let gate = Arc::clone(gate);
+pub async fn check(gateway: &Arc<Gateway>) {
+    let gateway = Arc::clone(gateway);
     let checked = async move {
-        let turn = Arc::clone(&gate.places.outage_check).acquire_owned().await;
+        let turn = Arc::clone(&gateway.places.outage_check)
+            .acquire_owned()
+            .await;
         let done = tokio::task::spawn_blocking(move || {
-            check_all(&gate);
+            check_all(&gateway);
             drop(turn);
         });
         done.await
@@ -38,9 +40,9 @@ pub async fn check(gate: &Arc<Gate>) {
     drop(tokio::time::timeout(CHECK_TIMEOUT, checked).await);
 }
 
-fn check_all(gate: &Gate) {
-    let now = gate.replica.now();
-    let servers: Vec<_> = gate.replica.read(|state| {
+fn check_all(gateway: &Gateway) {
+    let now = gateway.replica.now();
+    let servers: Vec<_> = gateway.replica.read(|state| {
         let granted = granted_servers(state, now).into_iter();
         granted
             .filter_map(|(id, grant)| Some((state.server(&id)?.clone(), grant)))
@@ -48,10 +50,11 @@ fn check_all(gate: &Gate) {
     });
     let found = servers
         .iter()
-        .filter_map(|(server, grant)| Some((server.id, check_server(gate, server, *grant)?)));
+        .filter_map(|(server, grant)| Some((server.id, check_server(gateway, server, *grant)?)));
     let found = found.collect();
-    gate.replica
-        .read(|state| gate.ledger.outages.set_checked(state, found));
+    gateway
+        .replica
+        .read(|state| gateway.ledger.outages.set_checked(state, found));
 }
 
 /// Each server that has active grants, with one of them.
@@ -70,43 +73,43 @@ fn granted_servers(state: &State, now: Micros) -> BTreeMap<ServerId, GrantId> {
     found
 }
 
-fn check_server(gate: &Gate, server: &Server, grant: GrantId) -> Option<ServerOutage> {
+fn check_server(gateway: &Gateway, server: &Server, grant: GrantId) -> Option<ServerOutage> {
     let holder = ProcessOwner {
         grant,
         server: server.id,
         revision: server.revision,
     };
-    let route = match gate.servers.route(holder, &server.upstream) {
+    let route = match gateway.servers.route(holder, &server.upstream) {
         Ok(route) => route,
         Err(error) => return Some(ServerOutage::new("definition", with_causes(&error))),
     };
-    if let Err(error) = gate.servers.check_shared(&route, &grant) {
+    if let Err(error) = gateway.servers.check_shared(&route, &grant) {
         return outage_of(&error);
     }
     if let Some(reference) = route.certificate()
-        && let Ok(identity) = gate.servers.client_identity(reference)
+        && let Ok(identity) = gateway.servers.client_identity(reference)
         && let Some((_, end)) = identity.certificate().map(certificate_validity)
-        && end < gate.clock.wall().0 / 1_000_000
+        && end < gateway.clock.wall().0 / 1_000_000
     {
         let message = format!("the client certificate in {reference} has expired; store a new one");
         return Some(ServerOutage::new(NO_CREDENTIAL, message));
     }
     let url = server.upstream.url()?;
-    let affects_all = gate.replica.read(|state| {
+    let affects_all = gateway.replica.read(|state| {
         let connector = state.connector(&server.id);
         connector.is_some_and(|it| !it.each_owner || it.url != url)
     });
-    let bearer = affects_all.then(|| gate.servers.broker.bearer(grant, url))?;
+    let bearer = affects_all.then(|| gateway.servers.broker.bearer(grant, url))?;
     Some(ServerOutage::new("no_token", bearer.err()?.to_string()))
 }
 
 /// `None` if the cause is the server, the network or the client, or if it is transient.
 fn outage_of(error: &NotSent) -> Option<ServerOutage> {
     let (reason, cause): (_, &dyn std::error::Error) = match error {
-        NotSent::Secret(cause) | NotSent::Program(ProgramFailure::Credential(cause)) => {
+        NotSent::Secret(cause) | NotSent::Stdio(StdioFailure::Credential(cause)) => {
             (NO_CREDENTIAL, cause)
         }
-        NotSent::Program(cause) => ("program", cause),
+        NotSent::Stdio(cause) => ("program", cause),
         NotSent::Connect(
             cause @ (ConnectFailure::AddressForbidden { .. }
             | ConnectFailure::Ourselves
@@ -130,33 +133,34 @@ fn outage_of(error: &NotSent) -> Option<ServerOutage> {
 }
 
 /// Notes a request that could not be sent.
-pub(crate) fn note_unsent(gate: &Gate, grant: &Grant, error: &NotSent, has_intent: bool) {
+pub(crate) fn note_unsent(gateway: &Gateway, grant: &Grant, error: &NotSent, has_intent: bool) {
     let Some(outage) = outage_of(error) else {
         return;
     };
     if grant.is_own() {
-        let now = gate.replica.now();
-        let granted = gate.replica.read(|state| granted_servers(state, now));
+        let now = gateway.replica.now();
+        let granted = gateway.replica.read(|state| granted_servers(state, now));
         if !granted.contains_key(&grant.server) {
             return;
         }
     } else if !has_intent {
-        gate.ledger.count_refusal(grant, outage.reason);
+        gateway.ledger.count_refusal(grant, outage.reason);
     }
     // A stdio server may exit because of one user's credential.
-    let has_exited = matches!(error, NotSent::Program(ProgramFailure::Fails { .. }));
-    let user = gate
+    let has_exited = matches!(error, NotSent::Stdio(StdioFailure::Fails { .. }));
+    let user = gateway
         .replica
         .read(|state| has_exited.then(|| own_account(state, grant))?);
-    gate.ledger
+    gateway
+        .ledger
         .outages
-        .fail(grant, user, outage, gate.clock.moment());
+        .fail(grant, user, outage, gateway.clock.moment());
 }
 
 /// Notes a request that was rejected without an intent.
-pub(crate) fn note_rejected(gate: &Gate, grant: &Grant, refusal: &Refusal) {
+pub(crate) fn note_rejected(gateway: &Gateway, grant: &Grant, refusal: &Refusal) {
     let failure = if let Refusal::NoToken(why) = refusal {
-        gate.replica.read(|state| {
+        gateway.replica.read(|state| {
             has_tokens(state, grant).then(|| (why.to_string(), own_account(state, grant)))
         })
     } else if matches!(refusal, Refusal::NoPayloadKey | Refusal::NoSigningKey) {
@@ -167,12 +171,13 @@ pub(crate) fn note_rejected(gate: &Gate, grant: &Grant, refusal: &Refusal) {
     } else {
         return;
     };
-    gate.ledger.count_refusal(grant, refusal.label());
+    gateway.ledger.count_refusal(grant, refusal.label());
     if let Some((message, user)) = failure {
         let outage = ServerOutage::new(refusal.label(), message);
-        gate.ledger
+        gateway
+            .ledger
             .outages
-            .fail(grant, user, outage, gate.clock.moment());
+            .fail(grant, user, outage, gateway.clock.moment());
     }
 }
 

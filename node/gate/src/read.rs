@@ -9,14 +9,14 @@ use tollbook_mcp::methods::{LISTEN, TASKS_GET, TOOLS_LIST};
 use tollbook_mcp::{
     Era, HeaderFault, Headers, Id, Message, MessageHead, Reader, Version, Wire, check_method,
 };
-use tollbook_policy::{MethodVerdict, method_without_policy};
+use tollbook_policy::{MethodDecision, method_without_policy};
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::{self, LAST_EVENT_ID, PROTOCOL_VERSION};
 
-use crate::answer::refusal::{Asker, Refusal};
+use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::Reply;
 use crate::call::{Call, CallContent, CallKind, Sender, asker};
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::{Inbound, SESSION_ID};
 use crate::session_routing;
@@ -56,28 +56,33 @@ pub(crate) struct Listener<'a> {
 
 /// A message that was rejected before it became a [`Call`].
 #[derive(Debug)]
-pub(crate) struct Unread {
+pub(crate) struct RejectedMessage {
     pub(crate) refusal: Refusal,
     /// `None` if nothing of the message was parsed.
-    asker: Option<Asker>,
+    asker: Option<RequesterInfo>,
 }
 
-impl Unread {
+impl RejectedMessage {
     /// Counts the rejection and builds the response. May read the rest of the body to find its ID.
-    pub(crate) async fn reply(&self, gate: &Gate, grant: &Grant, inbound: &mut Inbound) -> Reply {
-        gate.note_refusal(grant, &self.refusal);
+    pub(crate) async fn reply(
+        &self,
+        gateway: &Gateway,
+        grant: &Grant,
+        inbound: &mut Inbound,
+    ) -> Reply {
+        gateway.note_refusal(grant, &self.refusal);
         match &self.asker {
             Some(asker) => self.refusal.reply(asker),
             None => {
                 inbound
-                    .refuse(&gate.limits, &gate.deadlines(), &self.refusal)
+                    .refuse(&gateway.limits, &gateway.deadlines(), &self.refusal)
                     .await
             }
         }
     }
 }
 
-impl From<Refusal> for Unread {
+impl From<Refusal> for RejectedMessage {
     fn from(refusal: Refusal) -> Self {
         Self {
             refusal,
@@ -88,57 +93,60 @@ impl From<Refusal> for Unread {
 
 /// Reads a whole request, and runs all checks that need no policy.
 pub(crate) async fn read(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
     inbound: &mut Inbound,
-) -> Result<Received, Unread> {
-    gate.health.check_open()?;
-    gate.ledger.check_budget(grant.id)?;
+) -> Result<Received, RejectedMessage> {
+    gateway.health.check_open()?;
+    gateway.ledger.check_budget(grant.id)?;
     if inbound.method != Method::POST {
-        return without_body(gate, grant, inbound).map(|call| Received::Call(Box::new(call)));
+        return without_body(gateway, grant, inbound).map(|call| Received::Call(Box::new(call)));
     }
     collect(&inbound.headers)
         .check_content()
         .map_err(Refusal::HeaderFault)?;
     let body = inbound
-        .take_body(gate.limits.body_bytes, gate.deadlines().body)
+        .take_body(gateway.limits.body_bytes, gateway.deadlines().body)
         .await?;
-    if !may_batch(gate, grant, inbound, &body) {
-        let call = of_message(gate, grant, inbound, body.into())?;
-        check_asked(gate, grant, &call).await?;
+    if !may_batch(gateway, grant, inbound, &body) {
+        let call = of_message(gateway, grant, inbound, body.into())?;
+        check_asked(gateway, grant, &call).await?;
         return Ok(Received::Call(Box::new(call)));
     }
-    let messages = gate.readers.with_reader(|reader| reader.split(body.into()));
+    let messages = gateway
+        .readers
+        .with_reader(|reader| reader.split(body.into()));
     let malformed = |refused| malformed(refused, inbound.era());
     let calls = messages.map_err(malformed)?.into_iter();
     // One error response cannot carry the IDs of a whole batch.
-    let all = |unread: Unread| Unread {
-        asker: Some(Asker::UNREAD),
+    let all = |unread: RejectedMessage| RejectedMessage {
+        asker: Some(RequesterInfo::UNREAD),
         ..unread
     };
-    let calls = calls.map(|message| of_message(gate, grant, inbound, message));
+    let calls = calls.map(|message| of_message(gateway, grant, inbound, message));
     let mut calls: Vec<Call> = calls.collect::<Result<_, _>>().map_err(all)?;
     for call in &mut calls {
         call.is_in_batch = true;
-        check_asked(gate, grant, call).await.map_err(all)?;
+        check_asked(gateway, grant, call).await.map_err(all)?;
     }
     Ok(Received::Batch(calls))
 }
 
 /// Rejects a response unless a node forwarded the matching server request. Otherwise responses
 /// would be an unrecorded outbound channel.
-async fn check_asked(gate: &Gate, grant: &Grant, call: &Call) -> Result<(), Unread> {
+async fn check_asked(gateway: &Gateway, grant: &Grant, call: &Call) -> Result<(), RejectedMessage> {
     let Some(MessageHead::Response { id }) = call.message().map(Message::head) else {
         return Ok(());
     };
     if let Some(session) = call.session() {
         let key = RequestKey::new(grant.id, session, id.meaning());
-        if gate.sessions.asked.take(&key).is_some() || session_routing::was_asked(gate, &key).await
+        if gateway.sessions.asked.take(&key).is_some()
+            || session_routing::was_asked(gateway, &key).await
         {
             return Ok(());
         }
     }
-    Err(Unread {
+    Err(RejectedMessage {
         refusal: Refusal::ResponseUnasked,
         asker: Some(call.asker()),
     })
@@ -146,14 +154,14 @@ async fn check_asked(gate: &Gate, grant: &Grant, call: &Call) -> Result<(), Unre
 
 /// Builds the `tasks/get` call that a task notification replaces, so that it can be evaluated and
 /// recorded as if the client had sent it.
-pub(crate) fn for_task(gate: &Gate, to: &Listener<'_>, task: &str) -> Option<Call> {
+pub(crate) fn for_task(gateway: &Gateway, to: &Listener<'_>, task: &str) -> Option<Call> {
     let id = to.id.map_or("0", Id::token);
     let task = serde_json::Value::from(task);
     let body = format!(
         r#"{{"jsonrpc":"2.0","id":{id},"method":"{TASKS_GET}","params":{{"taskId":{task}}}}}"#
     );
     let read = |reader: &mut Reader| reader.read(body.into_bytes());
-    let message = gate.readers.with_reader(read).ok()?;
+    let message = gateway.readers.with_reader(read).ok()?;
     let client = to.client.map(|client| (USER_AGENT, client.clone()));
     let wire = Wire {
         era: to.era,
@@ -163,10 +171,10 @@ pub(crate) fn for_task(gate: &Gate, to: &Listener<'_>, task: &str) -> Option<Cal
         headers: client.into_iter().collect(),
         session: to.session.cloned(),
         from: to.from,
-        received: gate.clock.moment(),
+        received: gateway.clock.moment(),
     };
     let content = CallContent::Message(Box::new(message));
-    Some(Call::new(content, CallKind::Judged, wire, sender))
+    Some(Call::new(content, CallKind::Evaluated, wire, sender))
 }
 
 /// The metadata of a request, without its body.
@@ -206,38 +214,38 @@ impl<'a> RequestFacts<'a> {
 
 /// Reads a message that was rewritten for one server, as strictly as one that a client has sent.
 pub(crate) async fn rewritten(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
     facts: RequestFacts<'_>,
     (body, session): (String, Option<Session>),
 ) -> Result<Call, Refusal> {
-    gate.ledger.check_budget(grant.id)?;
-    let call = parse(gate, grant, facts, body.into_bytes(), |_| Ok(session));
+    gateway.ledger.check_budget(grant.id)?;
+    let call = parse(gateway, grant, facts, body.into_bytes(), |_| Ok(session));
     let call = call.map_err(|unread| unread.refusal)?;
-    check_asked(gate, grant, &call)
+    check_asked(gateway, grant, &call)
         .await
         .map_err(|unread| unread.refusal)?;
     Ok(call)
 }
 
 fn of_message(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
     inbound: &Inbound,
     body: Vec<u8>,
-) -> Result<Call, Unread> {
-    let session = |wire| session_of(gate, grant, inbound, wire);
-    parse(gate, grant, RequestFacts::of(inbound), body, session)
+) -> Result<Call, RejectedMessage> {
+    let session = |wire| session_of(gateway, grant, inbound, wire);
+    parse(gateway, grant, RequestFacts::of(inbound), body, session)
 }
 
 fn parse(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
     facts: RequestFacts<'_>,
     body: Vec<u8>,
     session: impl FnOnce(Wire) -> Result<Option<Session>, Refusal>,
-) -> Result<Call, Unread> {
-    let message = gate.readers.with_reader(|reader| reader.read(body));
+) -> Result<Call, RejectedMessage> {
+    let message = gateway.readers.with_reader(|reader| reader.read(body));
     let message = message.map_err(|refused| malformed(refused, facts.era))?;
     let headers = collect(facts.headers);
     let checked = headers.check(&message).and_then(|wire| {
@@ -245,7 +253,7 @@ fn parse(
         Ok(wire)
     });
     let asker = asker(&message, headers.era(&message));
-    let refuse = |refusal| Unread {
+    let refuse = |refusal| RejectedMessage {
         refusal,
         asker: Some(asker.clone()),
     };
@@ -258,19 +266,23 @@ fn parse(
 }
 
 /// Builds the call for a DELETE or GET, which exist only in the legacy era.
-fn without_body(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Result<Call, Unread> {
+fn without_body(
+    gateway: &Gateway,
+    grant: &Grant,
+    inbound: &Inbound,
+) -> Result<Call, RejectedMessage> {
     let version = inbound.header(&PROTOCOL_VERSION).and_then(Version::of);
     if version.is_some_and(|version| version.era().mirrors_headers()) {
         return Err(Refusal::NOT_IN_MODERN.into());
     }
-    let session = session_of(gate, grant, inbound, LEGACY)?;
+    let session = session_of(gateway, grant, inbound, LEGACY)?;
     let facts = RequestFacts::of(inbound);
-    Ok(bodiless(gate, grant, facts, (&inbound.method, session))?)
+    Ok(bodiless(gateway, grant, facts, (&inbound.method, session))?)
 }
 
 /// The call of a DELETE or GET in this session.
 pub(crate) fn bodiless(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
     facts: RequestFacts<'_>,
     (method, session): (&Method, Option<Session>),
@@ -281,7 +293,7 @@ pub(crate) fn bodiless(
         Some(_) | None => {
             let last = facts.headers.get(LAST_EVENT_ID);
             let last = session.as_ref().and_then(|s| last_event(grant.id, s, last));
-            let rest_of = last.and_then(|last| gate.sessions.owed.after(&last));
+            let rest_of = last.and_then(|last| gateway.sessions.owed.after(&last));
             // Resuming an admitted call requests nothing new, so it needs no decision.
             let kind = rest_of
                 .as_ref()
@@ -293,10 +305,10 @@ pub(crate) fn bodiless(
     Ok(Call::new(content, kind, LEGACY, sender))
 }
 
-fn malformed(refused: tollbook_mcp::RefusedBody, era: Era) -> Unread {
-    Unread {
+fn malformed(refused: tollbook_mcp::RejectedBody, era: Era) -> RejectedMessage {
+    RejectedMessage {
         refusal: Refusal::Malformed(refused.malformed),
-        asker: Some(Asker {
+        asker: Some(RequesterInfo {
             id: refused.id,
             era,
             waits: refused.waits,
@@ -306,9 +318,9 @@ fn malformed(refused: tollbook_mcp::RefusedBody, era: Era) -> Unread {
 
 /// Whether the body is a batch and the session's version allows batches. If not, an array is
 /// rejected as a malformed message.
-fn may_batch(gate: &Gate, grant: &Grant, inbound: &Inbound, body: &[u8]) -> bool {
+fn may_batch(gateway: &Gateway, grant: &Grant, inbound: &Inbound, body: &[u8]) -> bool {
     body.trim_ascii_start().starts_with(b"[")
-        && session_of(gate, grant, inbound, LEGACY).is_ok_and(|session| {
+        && session_of(gateway, grant, inbound, LEGACY).is_ok_and(|session| {
             let version = session.and_then(|session| Version::of(&session.protocol));
             version.is_some_and(Version::carries_batches)
         })
@@ -321,13 +333,13 @@ fn kind_of(message: &Message) -> CallKind {
         MessageHead::Request { method, .. } => (method, true),
     };
     match (method_without_policy(method), is_request) {
-        (MethodVerdict::Pass, true) if method == TOOLS_LIST => CallKind::List,
+        (MethodDecision::Pass, true) if method == TOOLS_LIST => CallKind::List,
         (_, true) if method == LISTEN => CallKind::Listen,
-        (MethodVerdict::Pass, true) if !method.starts_with(NOTIFICATIONS) => CallKind::Passing,
-        (MethodVerdict::Pass, false) if method.starts_with(NOTIFICATIONS) => CallKind::Passing,
+        (MethodDecision::Pass, true) if !method.starts_with(NOTIFICATIONS) => CallKind::Passing,
+        (MethodDecision::Pass, false) if method.starts_with(NOTIFICATIONS) => CallKind::Passing,
         // An unknown notification would be an unrecorded outbound channel.
         (_, false) => CallKind::Dropped,
-        (_, true) => CallKind::Judged,
+        (_, true) => CallKind::Evaluated,
     }
 }
 
@@ -368,7 +380,7 @@ fn forwardable(inbound: &HeaderMap, grant: &Grant, wire: Wire) -> Result<HeaderM
 }
 
 fn session_of(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
     inbound: &Inbound,
     wire: Wire,
@@ -378,6 +390,6 @@ fn session_of(
         return Ok(None);
     }
     let text = inbound.header(&SESSION_ID).unwrap_or_default();
-    let session = gate.sessions.key.open(text, grant.id, grant.server);
+    let session = gateway.sessions.key.open(text, grant.id, grant.server);
     session.map(Some).ok_or(Refusal::SessionUnknown)
 }

@@ -13,12 +13,11 @@ use tollbook_policy::{LimitCause, Pin, Policy, Schema, ToolDefinition, Verdict};
 use tollbook_raft::Replica;
 use tollbook_state::command::{Micros, ServerId};
 
-use self::limits::{Recount, Room};
+use self::limits::{LimitReplay, Room};
 
 /// The fields of an intent or an outcome that a replay reads.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "FORMAT.md has the fields")]
 pub struct RecordedCall {
     pub call: String,
     pub t: u64,
@@ -85,7 +84,7 @@ impl RecordedCall {
 
 /// A draft policy's decision on a recorded call.
 #[derive(Debug, PartialEq, Eq)]
-pub enum DraftVerdict {
+pub enum DraftDecision {
     /// The draft allows the call.
     Passes,
     /// This rule denies it.
@@ -96,21 +95,21 @@ pub enum DraftVerdict {
 
 /// Replays calls against one draft, and tracks their use of its rate limits and quotas.
 #[derive(Debug)]
-pub struct Rehearser<'p> {
+pub struct Replayer<'p> {
     draft: &'p Policy,
     replica: Replica,
-    recount: Recount<'p>,
+    recount: LimitReplay<'p>,
     /// Compiled schemas by definition hash. `None` if the schema cannot be used.
     schemas: HashMap<String, Option<Schema>>,
 }
 
-impl<'p> Rehearser<'p> {
+impl<'p> Replayer<'p> {
     /// All counters begin at 0.
     pub fn new(draft: &'p Policy, replica: Replica) -> Self {
         Self {
             draft,
             replica,
-            recount: Recount::new(draft),
+            recount: LimitReplay::new(draft),
             schemas: HashMap::new(),
         }
     }
@@ -126,35 +125,35 @@ impl<'p> Rehearser<'p> {
     }
 
     /// Evaluates the next call. `kept` has its arguments, if they match its commitment.
-    pub fn judge(&mut self, call: &RecordedCall, kept: Option<String>) -> DraftVerdict {
+    pub fn evaluate(&mut self, call: &RecordedCall, kept: Option<String>) -> DraftDecision {
         let (draft, tool) = (self.draft, call.tool.as_deref().unwrap_or_default());
         if let Some(rule) = call.rule.as_ref().filter(|rule| rule.starts_with("/pin/")) {
-            return DraftVerdict::Denied(rule.clone());
+            return DraftDecision::Denied(rule.clone());
         }
         let permit = match self.decide(call, tool, kept) {
             Ok(Verdict::Allow(permit)) => permit,
             Ok(Verdict::Deny(cause)) => {
-                return DraftVerdict::Denied(draft.explain(cause, tool).rule);
+                return DraftDecision::Denied(draft.explain(cause, tool).rule);
             }
             Err(why) => {
                 self.recount
                     .charge(call, &draft.possible_charges(tool), false);
-                return DraftVerdict::Unknown(why);
+                return DraftDecision::Unknown(why);
             }
         };
         if call.payload_missing.is_some() && draft.capture(Some(tool)).required {
-            return DraftVerdict::Denied("/audit/required".to_owned());
+            return DraftDecision::Denied("/audit/required".to_owned());
         }
         let doubt = match self.recount.room(call, permit.charges()) {
             Room::None(limit) => {
-                return DraftVerdict::Denied(draft.explain_limit(limit, LimitCause::Spent).rule);
+                return DraftDecision::Denied(draft.explain_limit(limit, LimitCause::Spent).rule);
             }
             _ if !permit.deferred().is_empty() => Some("it depends on `seen` or `ask`"),
             Room::Unknown => Some("a limit depends on other inconclusive calls"),
             Room::Enough => None,
         };
         self.recount.charge(call, permit.charges(), doubt.is_none());
-        doubt.map_or(DraftVerdict::Passes, DraftVerdict::Unknown)
+        doubt.map_or(DraftDecision::Passes, DraftDecision::Unknown)
     }
 
     /// Takes the next call's recorded shadow decision, and counts the limits of the draft, which is
@@ -196,8 +195,9 @@ impl<'p> Rehearser<'p> {
         }
         let has_keys =
             call.argument_keys_more == 0 && !call.argument_keys.iter().any(|key| is_cut(key));
-        let text = kept
-            .or_else(|| draft.stand_in(tool, has_keys.then_some(&call.argument_keys), &call.clear));
+        let text = kept.or_else(|| {
+            draft.substitute_arguments(tool, has_keys.then_some(&call.argument_keys), &call.clear)
+        });
         let json = text
             .and_then(|text| parse(text, &ProfileLimits::CALL).ok())
             .ok_or("the arguments were not retained")?;

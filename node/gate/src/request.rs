@@ -10,56 +10,62 @@ use std::sync::Arc;
 
 use http::StatusCode;
 
-pub use self::enter::gate;
+pub use self::enter::gateway;
 
 use crate::answer::refusal::Refusal;
-use crate::answer::reply::{Answer, Reply};
+use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::{Call, CallKind};
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
 use crate::read::{self, Received};
-use crate::record::ledger::{Admitted, Reserved, Unadmitted};
+use crate::record::ledger::{AdmissionError, Admitted, Reserved};
 use crate::{forward, session_routing};
 
 /// Handles one request. Every exit path sends a response that gives its reason.
-pub(crate) async fn handle(gate: &Arc<Gate>, mut inbound: Inbound, mut answer: Answer) {
-    let grant = match enter::authenticate(gate, &mut inbound, &mut answer).await {
+pub(crate) async fn handle(
+    gateway: &Arc<Gateway>,
+    mut inbound: Inbound,
+    mut answer: ResponseSender,
+) {
+    let grant = match enter::authenticate(gateway, &mut inbound, &mut answer).await {
         Ok(grant) => grant,
-        Err(refusal) => return enter::turn_away(gate, &inbound, &refusal, answer).await,
-    };
-    if let Some(other) = session_routing::whose(gate, &grant, &inbound).await {
-        return Box::pin(session_routing::pass_on(gate, other, inbound, answer)).await;
-    }
-    let reply = match read::read(gate, &grant, &mut inbound).await {
-        Ok(received) if inbound.aggregate.is_some() => {
-            enter::rewrite(gate, grant, received, &mut inbound, &mut answer).await
+        Err(refusal) => {
+            return enter::reject_unauthenticated(gateway, &inbound, &refusal, answer).await;
         }
-        Ok(Received::Call(call)) => enter::respond(gate, &grant, *call, &mut answer).await,
-        Ok(Received::Batch(calls)) => batch::respond(gate, &grant, calls, &mut answer).await,
-        Err(unread) => Box::pin(unread.reply(gate, &grant, &mut inbound)).await,
+    };
+    if let Some(other) = session_routing::whose(gateway, &grant, &inbound).await {
+        return Box::pin(session_routing::pass_on(gateway, other, inbound, answer)).await;
+    }
+    let reply = match read::read(gateway, &grant, &mut inbound).await {
+        Ok(received) if inbound.aggregate.is_some() => {
+            enter::rewrite(gateway, grant, received, &mut inbound, &mut answer).await
+        }
+        Ok(Received::Call(call)) => enter::respond(gateway, &grant, *call, &mut answer).await,
+        Ok(Received::Batch(calls)) => batch::respond(gateway, &grant, calls, &mut answer).await,
+        Err(unread) => Box::pin(unread.reply(gateway, &grant, &mut inbound)).await,
     };
     // The timeout frees the slot of a stalled client. The call's outcome is already recorded.
-    drop(tokio::time::timeout(gate.deadlines().body, answer.finish(reply)).await);
+    drop(tokio::time::timeout(gateway.deadlines().body, answer.finish(reply)).await);
 }
 
 async fn carry_out(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     call: Call,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
     match call.kind() {
-        CallKind::Judged | CallKind::Listen => {
-            let (grant, admitted) = admit(gate, grant, &[&call]).await?;
-            run(gate, &grant, enter::only(admitted)?, call, answer).await
+        CallKind::Evaluated | CallKind::Listen => {
+            let (grant, admitted) = admit(gateway, grant, &[&call]).await?;
+            run(gateway, &grant, enter::only(admitted)?, call, answer).await
         }
-        CallKind::List => Box::pin(list::carry_out(gate, grant, call)).await,
+        CallKind::List => Box::pin(list::carry_out(gateway, grant, call)).await,
         CallKind::Passing => {
             // Reading the body took time, so reload the grant and its server.
-            let grant = grants::refresh(&gate.replica, grant)?;
-            gate.health.check_quorum()?;
-            Box::pin(forward::pass(gate, &grant, call, answer)).await
+            let grant = grants::refresh(&gateway.replica, grant)?;
+            gateway.health.check_quorum()?;
+            Box::pin(forward::pass(gateway, &grant, call, answer)).await
         }
         CallKind::Dropped => Ok(Reply::empty(StatusCode::ACCEPTED)),
     }
@@ -67,22 +73,24 @@ async fn carry_out(
 
 /// Runs all checks that must pass before any of the calls is sent. Returns one proof for each.
 async fn admit(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     calls: &[&Call],
-) -> Result<(Grant, Vec<Admitted>), Unadmitted> {
-    gate.health.check_writable()?;
-    let mut admit_by = gate.clock.moment().after(gate.deadlines().admit);
+) -> Result<(Grant, Vec<Admitted>), AdmissionError> {
+    gateway.health.check_writable()?;
+    let mut admit_by = gateway.clock.moment().after(gateway.deadlines().admit);
     // Evaluate again if the grant, policy or server has changed meanwhile.
-    for _ in 0..gate.limits.decisions {
-        let grant = grants::refresh(&gate.replica, grant)?;
-        let mut decided = gate.policies.decide(&grant, calls).await?;
+    for _ in 0..gateway.limits.decisions {
+        let grant = grants::refresh(&gateway.replica, grant)?;
+        let mut decided = gateway.policies.decide(&grant, calls).await?;
         if decided.allows_all() {
             // Waiting for a token to be renewed does not count against the deadline.
-            admit_by = admit_by.after(forward::get_credentials(gate, &grant).await?);
+            admit_by = admit_by.after(forward::get_credentials(gateway, &grant).await?);
         }
-        let (ledger, policies) = (&gate.ledger, &gate.policies);
-        ledger.check_handed(&grant, calls, &decided).await?;
+        let (ledger, policies) = (&gateway.ledger, &gateway.policies);
+        ledger
+            .check_handle_ownership(&grant, calls, &decided)
+            .await?;
         policies.find_tasks(&grant, calls, &mut decided).await?;
         policies.prepare_approvals(&grant, calls, &mut decided)?;
         // One Raft entry reads `seen`, uses an approval, takes the quota and appends the intents.
@@ -96,23 +104,23 @@ async fn admit(
 
 /// Forwards an admitted call, and releases its result only once its outcome is on a quorum.
 async fn run(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     admitted: Admitted,
     call: Call,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
-    let ledger = &gate.ledger;
+    let ledger = &gateway.ledger;
     if call.kind() == CallKind::Listen {
-        let opened = forward::open(gate, grant, admitted.send_by(), call, answer);
+        let opened = forward::open(gateway, grant, admitted.send_by(), call, answer);
         let mut opened = Box::pin(opened).await;
         // A stream may last for days, so its outcome is that it opened.
         let recorded = ledger.record_outcome(grant, admitted, &mut opened.outcome);
         recorded.await?;
         return Box::pin(opened.follow(answer)).await;
     }
-    let mut ended = forward::forward(gate, grant, &admitted, call, answer).await;
-    ended.inspect(gate, &admitted, answer).await;
+    let mut ended = forward::forward(gateway, grant, &admitted, call, answer).await;
+    ended.inspect(gateway, &admitted, answer).await;
     let recorded = ledger.record_outcome(grant, admitted, &mut ended.outcome);
     let recorded = recorded.await;
     ended.release(recorded)

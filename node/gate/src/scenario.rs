@@ -11,18 +11,18 @@ use sha2::{Digest, Sha256};
 use tollbook_policy::json::{ProfileLimits, Value, parse};
 use tollbook_policy::{Delivery, Inspection, Policy, call_digest};
 use tollbook_state::command::{
-    Batch, BatchId, CallId, Command, Element, ExactCall, Genesis, GrantId, GrantPut, Inspected,
-    Intent, Label, Micros, OnChange, Outcome, SPEAKS, ServerId, ServerPut, Staff, StaffRole,
-    Status, TokenHash, ToolCommand, Upstream,
+    Batch, BatchId, CallId, Command, Element, ExactCall, Genesis, GrantId, GrantPut,
+    InspectionSummary, Intent, Label, MAX_CLUSTER_VERSION, Micros, OnChange, Outcome,
+    RoleAssignment, ServerId, ServerPut, StaffRole, Status, TokenHash, ToolCommand, Upstream,
 };
 use tollbook_state::{
-    CommandResult, Denial, ElementResult, EntryMeta, Member, MemberRole, Membership, NotDecided,
-    Payload, State, codec,
+    ApprovalFailure, CommandResult, Denial, ElementResult, EntryMeta, Member, MemberRole,
+    Membership, Payload, State, codec,
 };
 
 use crate::decide::approvals::shown_parts;
 use crate::decide::policies::policy_put;
-use crate::decide::ruling::Ruled;
+use crate::decide::ruling::CallDecision;
 use crate::decide::tools::{CompiledTool, PinnedTool};
 use crate::inventory::{Difference, ListedTool, PageExtent};
 
@@ -32,7 +32,7 @@ const ACTOR: &str = "story";
 
 /// An in-memory gateway for scenarios. Servers, grants and policies are identified by name.
 #[derive(Debug)]
-pub struct Stage {
+pub struct ScenarioGateway {
     state: State,
     policies: BTreeMap<String, Arc<Policy>>,
     entries: u64,
@@ -41,7 +41,7 @@ pub struct Stage {
 
 /// The result of a call in a scenario.
 #[derive(Debug)]
-pub enum Played {
+pub enum ScenarioCallResult {
     /// The call ran. A redaction is the message `{"result": …}`.
     Allowed(Delivery),
     /// A rule denied it.
@@ -68,7 +68,7 @@ fn id_of<const N: usize>(name: &str) -> [u8; N] {
         .unwrap_or([0; N])
 }
 
-impl Default for Stage {
+impl Default for ScenarioGateway {
     fn default() -> Self {
         let mut stage = Self {
             state: State::new(),
@@ -95,14 +95,16 @@ impl Default for Stage {
         stage.commit(Command::NodeStart {
             software: ACTOR.into(),
             start: 1,
-            speaks: SPEAKS,
+            speaks: MAX_CLUSTER_VERSION,
         });
-        stage.commit(Command::Version { version: SPEAKS });
+        stage.commit(Command::Version {
+            version: MAX_CLUSTER_VERSION,
+        });
         stage
     }
 }
 
-impl Stage {
+impl ScenarioGateway {
     fn meta(&self) -> EntryMeta {
         EntryMeta {
             term: 1,
@@ -133,7 +135,7 @@ impl Stage {
             Some(CommandResult::Put { .. } | CommandResult::Recorded { .. }) => Effect::Done,
             Some(
                 CommandResult::NotFound
-                | CommandResult::NotDecided(NotDecided::Void | NotDecided::Refused),
+                | CommandResult::NotDecided(ApprovalFailure::Void | ApprovalFailure::Refused),
             ) => Effect::Void,
             Some(_) | None => Effect::NotAllowed,
         }
@@ -228,11 +230,11 @@ impl Stage {
     }
 
     /// An approver decides on a request.
-    pub fn decide(&mut self, request: &str, person: &str, approves: bool) -> Effect {
-        let staff = Staff {
-            person: person.into(),
+    pub fn decide(&mut self, request: &str, user: &str, approves: bool) -> Effect {
+        let staff = RoleAssignment {
+            user: user.into(),
             role: StaffRole::Approver,
-            token: TokenHash(id_of(person)),
+            token: TokenHash(id_of(user)),
             expires: Micros(u64::MAX),
         };
         self.change(ToolCommand::RolePut {
@@ -241,19 +243,19 @@ impl Stage {
             replaces: None,
         });
         self.change(ToolCommand::Decide {
-            person: person.into(),
+            user: user.into(),
             request: request.into(),
             refusal: (!approves).then(String::new),
         })
     }
 
     /// Resets a label counter of an owner, or of a grant that has no owner.
-    pub fn review(&mut self, owner: &str, label: &str, person: &str) -> Effect {
+    pub fn review(&mut self, owner: &str, label: &str, user: &str) -> Effect {
         let Some(account) = self.state.account_named(owner) else {
             return Effect::Void;
         };
         self.change(ToolCommand::Review {
-            actor: person.into(),
+            actor: user.into(),
             account,
             label: label.into(),
             reason: String::new(),
@@ -268,7 +270,7 @@ impl Stage {
         tool: &str,
         arguments: Option<Value<'_>>,
         result: &str,
-    ) -> Option<Played> {
+    ) -> Option<ScenarioCallResult> {
         let grant = self.state.grant(&GrantId(id_of(grant)))?;
         let name = grant.policy.as_ref()?;
         let policy = Arc::clone(self.policies.get(name)?);
@@ -278,7 +280,7 @@ impl Stage {
             hash: accepted.map(|one| one.hash),
             compiled: accepted.and_then(|one| Some(Arc::new(CompiledTool::new(one.text.clone()?)))),
         };
-        let mut ruled = Ruled::of_tool(&policy, tool, arguments, &pinned);
+        let mut ruled = CallDecision::of_tool(&policy, tool, arguments, &pinned);
         // A scenario stores no records, so use the message that the agent is told.
         if let Some(message) = ruled.unrecorded_message.take() {
             ruled.controls().message = Some(message);
@@ -314,14 +316,14 @@ impl Stage {
             None,
             vec![controls],
         )) {
-            Some(CommandResult::Admitted(_)) => {
-                Some(Played::Allowed(self.answer(call, inspection, result)))
-            }
+            Some(CommandResult::Admitted(_)) => Some(ScenarioCallResult::Allowed(
+                self.answer(call, inspection, result),
+            )),
             Some(CommandResult::Denied(mut all)) => match all.pop()? {
-                ElementResult::Denied(denial) => Some(Played::Denied(denial)),
+                ElementResult::Denied(denial) => Some(ScenarioCallResult::Denied(denial)),
                 ElementResult::NotRun(_) => None,
             },
-            Some(CommandResult::Unauthorised(_)) => Some(Played::Unauthorised),
+            Some(CommandResult::Unauthorised(_)) => Some(ScenarioCallResult::Unauthorised),
             Some(_) | None => None,
         }
     }
@@ -336,10 +338,10 @@ impl Stage {
             duration_us: 0,
             result_commitment: None,
         };
-        let inspected = Inspected {
+        let inspected = InspectionSummary {
             labels: inspection.labels().map(Label::new).collect(),
             text_bytes: examined.text_bytes,
-            ..Inspected::default()
+            ..InspectionSummary::default()
         };
         self.commit(Command::OutcomeInspected {
             outcome,

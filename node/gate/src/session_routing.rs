@@ -28,13 +28,13 @@ use uuid::Uuid;
 
 use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::{Era, Version};
-use tollbook_raft::{AskHook, Channel, NodeId};
+use tollbook_raft::{Channel, NodeId, PeerRequestHandler};
 use tollbook_state::command::{GrantId, ServerId};
 use tollbook_upstream::headers::{LAST_EVENT_ID, PROTOCOL_VERSION, is_event_stream};
 
-use crate::answer::refusal::{Asker, Refusal};
-use crate::answer::reply::{Answer, Reply};
-use crate::gate::Gate;
+use crate::answer::refusal::{Refusal, RequesterInfo};
+use crate::answer::reply::{Reply, ResponseSender};
+use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::{Inbound, SESSION_ID};
 use crate::sessions::pending::RequestKey;
@@ -74,7 +74,7 @@ const HOP: [HeaderName; 4] = [CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODIN
 
 /// The other node that may have to handle a request.
 #[derive(Debug)]
-enum Sought {
+enum RoutingTarget {
     /// The node that owns the session.
     Owner(u32),
     /// The node that handled the call whose stream had this event, and which its client now
@@ -83,13 +83,13 @@ enum Sought {
 }
 
 /// The other node that a request is for, if it is not for this one.
-pub(crate) async fn whose(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Option<u32> {
-    let sought = sought(gate, grant, inbound)?;
-    find(gate, sought).await
+pub(crate) async fn whose(gateway: &Gateway, grant: &Grant, inbound: &Inbound) -> Option<u32> {
+    let sought = sought(gateway, grant, inbound)?;
+    find(gateway, sought).await
 }
 
 /// Describes the node to look for, if the request is not for this node.
-fn sought(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Option<Sought> {
+fn sought(gateway: &Gateway, grant: &Grant, inbound: &Inbound) -> Option<RoutingTarget> {
     // Never forward a request twice, or one for a session without an owner would loop.
     inbound.source?;
     let version = inbound.header(&PROTOCOL_VERSION).and_then(Version::of);
@@ -98,37 +98,37 @@ fn sought(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Option<Sought> {
         return None;
     }
     let session = inbound.header(&SESSION_ID)?;
-    let session = gate.sessions.key.open(session, grant.id, grant.server)?;
+    let session = gateway.sessions.key.open(session, grant.id, grant.server)?;
     if let Some(owner) = session.owner {
-        return (owner != gate.sessions.node).then_some(Sought::Owner(owner));
+        return (owner != gateway.sessions.node).then_some(RoutingTarget::Owner(owner));
     }
     let last = inbound.headers.get(LAST_EVENT_ID);
     let last = last.filter(|_| inbound.method == Method::GET);
     let last = last_event(grant.id, &session, last)?;
-    let is_known = gate.sessions.owed.after(&last).is_some();
-    (!is_known).then_some(Sought::Follower(last))
+    let is_known = gateway.sessions.owed.after(&last).is_some();
+    (!is_known).then_some(RoutingTarget::Follower(last))
 }
 
 /// Resolves `sought` to a node, if there is one.
-async fn find(gate: &Gate, sought: Sought) -> Option<u32> {
+async fn find(gateway: &Gateway, sought: RoutingTarget) -> Option<u32> {
     match sought {
-        Sought::Owner(owner) => Some(owner),
-        Sought::Follower(last) => {
-            let known = who_knows(gate, OwnerQuestion::Owed, &last).await;
+        RoutingTarget::Owner(owner) => Some(owner),
+        RoutingTarget::Follower(last) => {
+            let known = who_knows(gateway, OwnerQuestion::Owed, &last).await;
             known.and_then(|known| u32::try_from(known).ok())
         }
     }
 }
 
 /// Whether another node forwarded this server request. Returns true at most once for each.
-pub(crate) async fn was_asked(gate: &Gate, question: &RequestKey) -> bool {
-    who_knows(gate, OwnerQuestion::Asked, question)
+pub(crate) async fn was_asked(gateway: &Gateway, question: &RequestKey) -> bool {
+    who_knows(gateway, OwnerQuestion::Asked, question)
         .await
         .is_some()
 }
 
 /// The first other node to respond that it knows the key.
-async fn who_knows(gate: &Gate, ask: OwnerQuestion, key: &RequestKey) -> Option<NodeId> {
+async fn who_knows(gateway: &Gateway, ask: OwnerQuestion, key: &RequestKey) -> Option<NodeId> {
     let message = OwnerQuery {
         v: VERSION,
         ask,
@@ -137,8 +137,10 @@ async fn who_knows(gate: &Gate, ask: OwnerQuestion, key: &RequestKey) -> Option<
         id: key.id.clone(),
     };
     let message = Bytes::from([&[ASK], &serde_json::to_vec(&message).ok()?[..]].concat());
-    let asked = gate.members.others().into_iter().map(|other| {
-        let asked = gate.members.ask(other, message.clone(), OWNER_FOUND_WITHIN);
+    let asked = gateway.members.others().into_iter().map(|other| {
+        let asked = gateway
+            .members
+            .ask(other, message.clone(), OWNER_FOUND_WITHIN);
         async move { (asked.await.ok()? == KNOWN).then_some(other) }
     });
     let known = asked.collect::<FuturesUnordered<_>>();
@@ -147,14 +149,18 @@ async fn who_knows(gate: &Gate, ask: OwnerQuestion, key: &RequestKey) -> Option<
 }
 
 /// The handler for other nodes' queries.
-pub fn answers(gate: Arc<Gate>) -> AskHook {
+pub fn answers(gateway: Arc<Gateway>) -> PeerRequestHandler {
     Arc::new(move |_from, message| {
-        let word = if knows(&gate, &message) { KNOWN } else { b"" };
+        let word = if knows(&gateway, &message) {
+            KNOWN
+        } else {
+            b""
+        };
         Box::pin(std::future::ready(Bytes::from_static(word)))
     })
 }
 
-fn knows(gate: &Gate, message: &[u8]) -> bool {
+fn knows(gateway: &Gateway, message: &[u8]) -> bool {
     let Ok(OwnerQuery {
         v: VERSION,
         ask,
@@ -168,48 +174,53 @@ fn knows(gate: &Gate, message: &[u8]) -> bool {
     let grant = GrantId(grant);
     let key = RequestKey { grant, session, id };
     match ask {
-        OwnerQuestion::Asked => gate.sessions.asked.take(&key).is_some(),
-        OwnerQuestion::Owed => gate.sessions.owed.after(&key).is_some(),
+        OwnerQuestion::Asked => gateway.sessions.asked.take(&key).is_some(),
+        OwnerQuestion::Owed => gateway.sessions.owed.after(&key).is_some(),
     }
 }
 
 /// Forwards a request to its owner, and relays the response.
-pub(crate) async fn pass_on(gate: &Arc<Gate>, owner: u32, inbound: Inbound, mut answer: Answer) {
+pub(crate) async fn pass_on(
+    gateway: &Arc<Gateway>,
+    owner: u32,
+    inbound: Inbound,
+    mut answer: ResponseSender,
+) {
     let is_stream = inbound.method == Method::GET;
-    let mut asker = Asker::UNREAD;
+    let mut asker = RequesterInfo::UNREAD;
     let passed = async {
-        let place = Arc::clone(&gate.places.passed_on).try_acquire_owned();
+        let place = Arc::clone(&gateway.places.passed_on).try_acquire_owned();
         let _place = place.map_err(|_none_free| Refusal::Busy)?;
-        let request = whole(gate, inbound, &mut asker).await?;
-        let response = ask(gate, owner, request).await?;
-        give(gate, response, &mut answer).await
+        let request = whole(gateway, inbound, &mut asker).await?;
+        let response = ask(gateway, owner, request).await?;
+        give(gateway, response, &mut answer).await
     };
     let passed = tokio::select! {
         passed = passed => passed,
-        () = gate.health.cut.cancelled() => Err(Refusal::Unsettled),
+        () = gateway.health.cut.cancelled() => Err(Refusal::Unsettled),
         // Nothing is lost, because the client reopens the stream on another node.
-        () = gate.health.stopping.cancelled(), if is_stream => {
+        () = gateway.health.stopping.cancelled(), if is_stream => {
             Ok(Reply::empty(http::StatusCode::OK))
         }
     };
     let reply = passed.unwrap_or_else(|refusal| {
-        gate.metrics.refused(&refusal);
+        gateway.metrics.refused(&refusal);
         answer.shape(refusal.reply(&asker))
     });
-    drop(tokio::time::timeout(gate.deadlines().body, answer.finish(reply)).await);
+    drop(tokio::time::timeout(gateway.deadlines().body, answer.finish(reply)).await);
 }
 
 /// Buffers the whole request, so that its ID is known even if the owner does not respond.
 async fn whole(
-    gate: &Gate,
+    gateway: &Gateway,
     mut inbound: Inbound,
-    asker: &mut Asker,
+    asker: &mut RequesterInfo,
 ) -> Result<Request<Full<Bytes>>, Refusal> {
-    let body = inbound.take_body(gate.limits.body_bytes, gate.deadlines().body);
+    let body = inbound.take_body(gateway.limits.body_bytes, gateway.deadlines().body);
     let body = match body.await {
         Ok(body) => body,
         Err(refusal) => {
-            *asker = inbound.sender(&gate.limits, &gate.deadlines()).await;
+            *asker = inbound.sender(&gateway.limits, &gateway.deadlines()).await;
             return Err(refusal);
         }
     };
@@ -234,11 +245,11 @@ async fn whole(
 }
 
 async fn ask(
-    gate: &Gate,
+    gateway: &Gateway,
     owner: u32,
     request: Request<Full<Bytes>>,
 ) -> Result<Response<Incoming>, Refusal> {
-    let channel = gate
+    let channel = gateway
         .members
         .connect(owner.into(), OWNER_CONNECTED_WITHIN)
         .await;
@@ -258,9 +269,10 @@ async fn ask(
     let opened = http1::handshake(TokioIo::new(connection(channel))).await;
     let (mut sender, connection) = opened.map_err(lost)?;
     // The task ends with the response body, or when its reader is dropped.
-    gate.tasks
+    gateway
+        .tasks
         .spawn(async move { connection.await.unwrap_or_default() });
-    let deadlines = &gate.deadlines();
+    let deadlines = &gateway.deadlines();
     let patience = deadlines.admit + deadlines.longest_call() + deadlines.outcome;
     match tokio::time::timeout(patience, sender.send_request(request)).await {
         Ok(response) => response.map_err(lost),
@@ -270,9 +282,9 @@ async fn ask(
 
 /// Relays events as they arrive, and any other response once it is complete.
 async fn give(
-    gate: &Gate,
+    gateway: &Gateway,
     response: Response<Incoming>,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
     let (parts, mut body) = response.into_parts();
     let mut reply = Reply::empty(parts.status);
@@ -282,7 +294,7 @@ async fn give(
     }
     if !reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream) {
         // The owner has applied the same limit, except for the gateway's own additions.
-        let limit = gate.limits.reply_bytes.saturating_mul(2);
+        let limit = gateway.limits.reply_bytes.saturating_mul(2);
         let whole = Limited::new(body, limit).collect().await;
         let whole = whole.map_err(|_broken| Refusal::Unsettled)?;
         return Ok(reply.body(whole.to_bytes()));
@@ -311,13 +323,16 @@ pub(crate) fn connection(channel: Channel) -> impl AsyncRead + AsyncWrite + Unpi
         let next = receive.poll_recv(context);
         next.map(|next| next.map(Ok::<_, io::Error>))
     });
-    join(StreamReader::new(received), Sending(PollSender::new(send)))
+    join(
+        StreamReader::new(received),
+        ChannelWriter(PollSender::new(send)),
+    )
 }
 
 /// A writer that sends each write as one message.
-struct Sending(PollSender<Bytes>);
+struct ChannelWriter(PollSender<Bytes>);
 
-impl AsyncWrite for Sending {
+impl AsyncWrite for ChannelWriter {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::sessions::catalog::Catalog;
 use crate::sessions::merged::MergedSessions;
-use crate::sessions::pending::{QUESTIONS_MAX, RecentRequests};
+use crate::sessions::pending::{PENDING_REQUESTS_MAX, RecentRequests};
 use crate::sessions::resumable::Owed;
 use crate::sessions::session::SessionKey;
 
@@ -38,8 +38,8 @@ impl Sessions {
         Self {
             node,
             key,
-            asked: RecentRequests::up_to(QUESTIONS_MAX),
-            called_off: RecentRequests::up_to(QUESTIONS_MAX),
+            asked: RecentRequests::up_to(PENDING_REQUESTS_MAX),
+            called_off: RecentRequests::up_to(PENDING_REQUESTS_MAX),
             owed: Owed::default(),
             merged: MergedSessions::default(),
             catalog: Catalog::default(),

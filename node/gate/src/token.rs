@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_made_token_reads_back_as_itself() {
+    fn a_generated_token_round_trips() {
         for class in [TokenClass::Admin, TokenClass::Grant, TokenClass::Join] {
             let token = Token::generate(class).unwrap();
             let again = Token::parse_as(class, token.expose()).unwrap();
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn another_token_of_a_handle_shares_the_handle_alone() {
+    fn a_token_generated_for_an_id_shares_only_the_id() {
         let one = Token::generate(TokenClass::Grant).unwrap();
         let two = Token::generate_for(TokenClass::Grant, one.id()).unwrap();
         assert_eq!(one.id(), two.id());

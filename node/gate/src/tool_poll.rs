@@ -23,11 +23,11 @@ use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::PROTOCOL_VERSION;
 
 use crate::answer::refusal::Refusal;
-use crate::answer::reply::{Answer, JSON, Reply};
-use crate::answer::upstream_error::Trouble;
+use crate::answer::reply::{JSON, Reply, ResponseSender};
+use crate::answer::upstream_error::UpstreamFailure;
 use crate::call::{Call, CallContent, CallKind, Sender};
 use crate::forward;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
 use crate::inbound::SESSION_ID;
 use crate::inventory::{self, ListedTool, PageExtent};
@@ -44,9 +44,9 @@ const AT_ONCE: usize = 8;
 const IN_USE_FOR: Duration = Duration::from_secs(3600);
 
 /// The gateway acting as an MCP client of one server, to list its tools.
-struct Surveyor<'g> {
-    gate: &'g Arc<Gate>,
-    terms: SurveyTerms,
+struct ToolPoller<'g> {
+    gateway: &'g Arc<Gateway>,
+    terms: ToolPollOptions,
     era: Era,
     version: Option<HeaderValue>,
     session: Option<Session>,
@@ -59,7 +59,7 @@ struct Surveyor<'g> {
 }
 
 /// A server's tools, compared with its inventory.
-pub(crate) struct SurveyedList {
+pub(crate) struct PolledToolList {
     pub(crate) tools: Vec<ListedTool>,
     /// The server's response to `initialize`, or to `server/discover` if that was wanted.
     pub(crate) greeting: Bytes,
@@ -70,7 +70,7 @@ pub(crate) struct SurveyedList {
 
 /// Why a server's tools could not be listed.
 #[derive(Debug)]
-pub(crate) struct SurveyFailure {
+pub(crate) struct ToolPollFailure {
     /// The label for metrics.
     pub(crate) label: &'static str,
     /// A sentence for operators, without the server's name.
@@ -78,7 +78,7 @@ pub(crate) struct SurveyFailure {
 }
 
 /// The identity and options with which a list is requested.
-pub(crate) struct SurveyTerms {
+pub(crate) struct ToolPollOptions {
     /// The gateway's own grant, or a client's if lists differ by caller.
     pub(crate) grant: Grant,
     pub(crate) is_own: bool,
@@ -89,31 +89,31 @@ pub(crate) struct SurveyTerms {
 
 /// Polls a server for its tools, unless its lists differ by user. Returns whether it was polled. An
 /// error is a label for the failure, whose cause is stored in the node's health.
-pub async fn survey(gate: &Arc<Gate>, server: ServerId) -> Result<bool, &'static str> {
-    let grant = gate.replica.read(|state| {
+pub async fn survey(gateway: &Arc<Gateway>, server: ServerId) -> Result<bool, &'static str> {
+    let grant = gateway.replica.read(|state| {
         grants::own(state, server)
             .filter(|_| state.version() >= TOOL_CONTROL && !inventory::is_personal(state, server))
     });
     let Some(grant) = grant else { return Ok(false) };
-    let terms = SurveyTerms {
+    let terms = ToolPollOptions {
         grant,
         is_own: true,
         passed: HeaderMap::new(),
         wants_greeting: false,
     };
-    let surveyed = fetch(gate, terms).await;
+    let surveyed = fetch(gateway, terms).await;
     surveyed.map(|_| true).map_err(|failure| failure.label)
 }
 
 /// Reads a server's whole list, and records how it differs from the inventory.
 pub(crate) async fn fetch(
-    gate: &Arc<Gate>,
-    terms: SurveyTerms,
-) -> Result<SurveyedList, SurveyFailure> {
+    gateway: &Arc<Gateway>,
+    terms: ToolPollOptions,
+) -> Result<PolledToolList, ToolPollFailure> {
     let (server, revision) = (terms.grant.server, terms.grant.server_revision);
     let caller = (!terms.is_own).then_some(terms.grant.id);
-    let mut surveyor = Surveyor {
-        gate,
+    let mut surveyor = ToolPoller {
+        gateway,
         terms,
         era: Era::Legacy,
         version: None,
@@ -125,21 +125,22 @@ pub(crate) async fn fetch(
     };
     let warn = |why: &String| {
         if caller.is_none() {
-            gate.health
+            gateway
+                .health
                 .set_list_failure(server, Some((revision, why.clone())));
         }
     };
-    let stopped = |label: &'static str| SurveyFailure {
+    let stopped = |label: &'static str| ToolPollFailure {
         label,
         cause: format!("could not record its tools ({label})"),
     };
-    let listed = gate
+    let listed = gateway
         .health
         .stopping
         .run_until_cancelled(Box::pin(surveyor.list_and_end()));
     let listed = listed.await.ok_or_else(|| stopped("draining"))?;
     let listed = listed.inspect_err(|failure| warn(&failure.cause))?;
-    let mut surveyed = SurveyedList {
+    let mut surveyed = PolledToolList {
         tools: Vec::new(),
         greeting: surveyor.greeting,
         era: surveyor.era,
@@ -148,7 +149,7 @@ pub(crate) async fn fetch(
     let Some((definitions, extent)) = listed else {
         return Ok(surveyed);
     };
-    let compared = inventory::compare(gate, (server, caller), definitions, extent).await;
+    let compared = inventory::compare(gateway, (server, caller), definitions, extent).await;
     let compared = compared.map_err(|why| stopped(why.label()))?;
     if !surveyor.left_out.is_empty() {
         let quoted = surveyor.left_out.iter();
@@ -162,7 +163,7 @@ pub(crate) async fn fetch(
         ));
     }
     if compared.needs_survey && caller.is_some() {
-        confirm(gate, server).await;
+        confirm(gateway, server).await;
     }
     (surveyed.tools, surveyed.is_whole) = (compared.tools, extent.is_last);
     Ok(surveyed)
@@ -170,42 +171,45 @@ pub(crate) async fn fetch(
 
 /// Checks whether a change in one client's list applies to all callers. Until that is known, all
 /// clients' calls are denied. The client's own list waits only briefly for this check.
-pub(crate) fn confirm(gate: &Arc<Gate>, server: ServerId) -> BoxFuture<'static, ()> {
-    let own = Arc::clone(gate);
-    let asking = gate
+pub(crate) fn confirm(gateway: &Arc<Gateway>, server: ServerId) -> BoxFuture<'static, ()> {
+    let own = Arc::clone(gateway);
+    let asking = gateway
         .tasks
         .spawn(async move { survey_or_warn(&own, server).await });
     Box::pin(async { drop(tokio::time::timeout(CONFIRM_WAIT, asking).await) })
 }
 
 /// Polls the servers that are in use while this node is the leader, until the node stops.
-pub(crate) async fn keep_surveying(gate: Arc<Gate>) {
-    let mut counted = gate.replica.read(records_by_server);
+pub(crate) async fn poll_periodically(gateway: Arc<Gateway>) {
+    let mut counted = gateway.replica.read(records_by_server);
     let mut in_use_until: BTreeMap<ServerId, Moment> = BTreeMap::new();
-    let mut now = gate.clock.moment();
-    while !gate
+    let mut now = gateway.clock.moment();
+    while !gateway
         .health
-        .stops_within(now.after(gate.deadlines().tools).left(gate.clock.moment()))
+        .stops_within(
+            now.after(gateway.deadlines().tools)
+                .left(gateway.clock.moment()),
+        )
         .await
     {
-        now = gate.clock.moment();
-        let before = std::mem::replace(&mut counted, gate.replica.read(records_by_server));
+        now = gateway.clock.moment();
+        let before = std::mem::replace(&mut counted, gateway.replica.read(records_by_server));
         let used = counted
             .iter()
             .filter(|(server, count)| before.get(server).unwrap_or(&0) != *count);
         in_use_until.extend(used.map(|(server, _)| (*server, now.after(IN_USE_FOR))));
         in_use_until.retain(|_, until| now < *until);
-        if gate.members.status().leads {
+        if gateway.members.status().leads {
             let servers: Vec<_> = in_use_until.keys().copied().collect();
             stream::iter(servers)
-                .for_each_concurrent(AT_ONCE, |server| survey_or_warn(&gate, server))
+                .for_each_concurrent(AT_ONCE, |server| survey_or_warn(&gateway, server))
                 .await;
         }
     }
 }
 
-async fn survey_or_warn(gate: &Arc<Gate>, server: ServerId) {
-    if let Err(reason) = survey(gate, server).await {
+async fn survey_or_warn(gateway: &Arc<Gateway>, server: ServerId) {
+    if let Err(reason) = survey(gateway, server).await {
         let server = uuid::Uuid::from_bytes(server.0);
         tracing::warn!(%server, reason, "cannot list a server's tools");
     }
@@ -232,38 +236,38 @@ fn client_info() -> Value {
 /// The fields of a response that are read in addition to its tools.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Particulars {
+struct ResultMetadata {
     protocol_version: Option<String>,
     next_cursor: Option<Value>,
 }
 
-fn particulars(answer: &Bytes) -> Particulars {
+fn particulars(answer: &Bytes) -> ResultMetadata {
     #[derive(Deserialize)]
     struct Envelope {
-        result: Particulars,
+        result: ResultMetadata,
     }
     serde_json::from_slice(answer)
         .map(|read: Envelope| read.result)
         .unwrap_or_default()
 }
 
-impl Surveyor<'_> {
+impl ToolPoller<'_> {
     /// Lists the tools and ends the session. `None` for a server without tools.
-    async fn list_and_end(&mut self) -> Result<Option<(Vec<String>, PageExtent)>, SurveyFailure> {
+    async fn list_and_end(&mut self) -> Result<Option<(Vec<String>, PageExtent)>, ToolPollFailure> {
         let listed = tokio::time::timeout(LIST_WITHIN, Box::pin(self.list())).await;
         if self.session.is_some() {
             // A failure is harmless, because the server expires the session by itself.
             let ended = self.send(CallContent::EndSession);
-            drop(tokio::time::timeout(self.gate.deadlines().admit, ended).await);
+            drop(tokio::time::timeout(self.gateway.deadlines().admit, ended).await);
         }
         match listed {
             Ok(Ok(list)) => Ok(Some(list)),
             Ok(Err(_)) if self.has_no_tools() => Ok(None),
-            Ok(Err(refusal)) => Err(SurveyFailure {
+            Ok(Err(refusal)) => Err(ToolPollFailure {
                 label: refusal.label(),
                 cause: format!("failed to list its tools: {}", self.cause(&refusal).await),
             }),
-            Err(_late) => Err(SurveyFailure {
+            Err(_late) => Err(ToolPollFailure {
                 label: "timeout",
                 cause: format!(
                     "failed to list its tools within {} s; check that it speaks MCP",
@@ -287,9 +291,9 @@ impl Surveyor<'_> {
         let is_stdio = self.terms.grant.upstream.url().is_none();
         if is_stdio
             && let Some(fault) = self
-                .gate
+                .gateway
                 .servers
-                .program_fault(self.terms.grant.holder())
+                .stdio_fault(self.terms.grant.holder())
                 .await
         {
             return format!("{fault}; check its command and environment variables");
@@ -302,7 +306,7 @@ impl Surveyor<'_> {
         let (mut definitions, mut bytes) = (Vec::new(), 0);
         for _ in 0..PAGES_MAX {
             let (id, reply) = self.ask(TOOLS_LIST, params.clone().into()).await?;
-            let read = self.gate.readers.with_parser(|parser| {
+            let read = self.gateway.readers.with_parser(|parser| {
                 list::filter(parser, reply.body.to_vec(), &id, self.era, |_| false)
             });
             let Ok(ListReply::Tools(page)) = read else {
@@ -320,7 +324,7 @@ impl Surveyor<'_> {
             };
             params.insert("cursor".to_owned(), cursor);
             bytes += reply.body.len();
-            if bytes > self.gate.limits.reply_bytes {
+            if bytes > self.gateway.limits.reply_bytes {
                 break;
             }
         }
@@ -342,7 +346,7 @@ impl Surveyor<'_> {
         });
         let begun = match self.ask("initialize", hello).await {
             Ok((_, reply)) => particulars(&reply.body).protocol_version.zip(Some(reply)),
-            Err(Refusal::UpstreamBroken(Trouble::Failed { .. })) => None,
+            Err(Refusal::UpstreamBroken(UpstreamFailure::Failed { .. })) => None,
             Err(refusal) => return Err(refusal),
         };
         let Some((version, reply)) = begun else {
@@ -367,7 +371,7 @@ impl Surveyor<'_> {
             .get(SESSION_ID)
             .and_then(|id| id.to_str().ok());
         self.session = sealed.and_then(|id| {
-            self.gate
+            self.gateway
                 .sessions
                 .key
                 .open(id, self.terms.grant.id, self.terms.grant.server)
@@ -395,7 +399,7 @@ impl Surveyor<'_> {
 
     fn message(&self, message: &Value) -> Result<Box<Message>, Refusal> {
         let read = self
-            .gate
+            .gateway
             .readers
             .with_reader(|reader| reader.read(message.to_string().into_bytes()));
         read.map(Box::new)
@@ -422,7 +426,7 @@ impl Surveyor<'_> {
             headers,
             session: self.session.clone(),
             from: None,
-            received: self.gate.clock.moment(),
+            received: self.gateway.clock.moment(),
         };
         let call = Call::new(
             content,
@@ -433,9 +437,9 @@ impl Surveyor<'_> {
             },
             sender,
         );
-        let (mut answer, _pending) = Answer::pair();
+        let (mut answer, _pending) = ResponseSender::pair();
         Box::pin(forward::pass(
-            self.gate,
+            self.gateway,
             &self.terms.grant,
             call,
             &mut answer,

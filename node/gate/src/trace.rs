@@ -7,7 +7,7 @@ use tollbook_upstream::clock::Moment;
 
 use crate::answer::refusal::Refusal;
 use crate::call::Call;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::Grant;
 
 /// The most bytes of a client-chosen text in a trace.
@@ -22,8 +22,8 @@ pub(crate) struct OpenTrace {
 
 impl OpenTrace {
     /// None if the call is not traced.
-    pub(crate) fn begin(gate: &Gate, grant: &Grant, call: &Call) -> Option<Box<Self>> {
-        let context = gate.traces()?.sample(call.id(), call.traceparent())?;
+    pub(crate) fn begin(gateway: &Gateway, grant: &Grant, call: &Call) -> Option<Box<Self>> {
+        let context = gateway.traces()?.sample(call.id(), call.traceparent())?;
         let short = |text: &str| {
             text.get(..text.floor_char_boundary(TEXT_BYTES_MAX))
                 .map(str::to_owned)
@@ -54,19 +54,19 @@ impl OpenTrace {
     /// Ends the call, which the gateway may have rejected, and queues it.
     pub(crate) fn end(
         self,
-        gate: &Gate,
+        gateway: &Gateway,
         upstream: Option<TracedUpstream>,
         refusal: Option<&Refusal>,
     ) {
         let mut call = self.call;
-        call.duration_us = gate.clock.moment().micros_since(self.received);
-        call.start = Micros(gate.clock.wall().0.saturating_sub(call.duration_us));
+        call.duration_us = gateway.clock.moment().micros_since(self.received);
+        call.start = Micros(gateway.clock.wall().0.saturating_sub(call.duration_us));
         let denied = refusal
             .filter(|refusal| refusal.is_denial())
             .and(Some("deny"));
         call.decision = upstream.and(Some("allow")).or(denied);
         (call.upstream, call.rejection) = (upstream, refusal.map(Refusal::label));
-        if let Some(queue) = gate.traces() {
+        if let Some(queue) = gateway.traces() {
             queue.push(call);
         }
     }

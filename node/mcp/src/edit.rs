@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use tollbook_policy::json::{Kind, Value};
 
-use crate::inspect::RawMembers;
+use crate::inspect::RawFields;
 use crate::list::splice;
 use crate::message::Message;
 use crate::parse::Parser;
@@ -16,7 +16,7 @@ pub use crate::reply::quoted;
 /// The raw text of the value at a path of keys. `None` if it is absent, or if an object along the
 /// path has a duplicate key or one that could be mistaken for the wanted key.
 pub fn field<'t>(text: &'t str, path: &[&'static str]) -> Option<&'t str> {
-    let step = |object, key: &&'static str| RawMembers::read(object, &[key]).ok()?.get(key);
+    let step = |object, key: &&'static str| RawFields::read(object, &[key]).ok()?.get(key);
     path.iter().try_fold(text, step)
 }
 
@@ -33,7 +33,7 @@ pub fn elements(array: &str) -> Option<Vec<&str>> {
 
 /// The raw text of each value of an object.
 pub fn values(object: &str) -> Vec<&str> {
-    RawMembers::read(object, &[]).map_or_else(|_| Vec::new(), RawMembers::into_values)
+    RawFields::read(object, &[]).map_or_else(|_| Vec::new(), RawFields::into_values)
 }
 
 /// Replacements in one text. Each names a slice of that text, and none may overlap another.
@@ -72,7 +72,7 @@ impl<'t> JsonEdits<'t> {
 
     /// Adds the fields that an object does not have yet.
     pub fn add_missing(&mut self, object: &'t str, members: &[(&'static str, &str)]) {
-        let Ok(present) = RawMembers::read(object, &[]) else {
+        let Ok(present) = RawFields::read(object, &[]) else {
             return;
         };
         let missing = members.iter().filter(|(key, _)| present.get(key).is_none());
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_added_only_if_they_are_missing() {
+    fn fields_are_added_only_if_they_are_missing() {
         for (text, wanted) in [
             ("{ }", r#"{"a":1 }"#),
             (r#"{"b":2}"#, r#"{"a":1,"b":2}"#),

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exact_and_unrelated_keys_are_nobodys() {
+    fn exact_and_unrelated_keys_are_not_mistakable() {
         for key in [
             "method", "params", "vendor", "métho", "", "_meta", "method2",
         ] {

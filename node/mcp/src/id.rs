@@ -15,7 +15,7 @@ pub struct Id {
 
 /// Buffers of recycled ids, for reuse.
 #[derive(Debug, Default)]
-pub(crate) struct SpareIds {
+pub(crate) struct IdBuffers {
     token: String,
     text: String,
 }
@@ -45,11 +45,11 @@ impl Id {
 
     /// Reads an id from a strictly parsed value.
     pub(crate) fn of_value(value: Value<'_>) -> Option<Self> {
-        Self::of_value_in(value, &mut SpareIds::default())
+        Self::of_value_in(value, &mut IdBuffers::default())
     }
 
     /// Like [`Self::of_value`], but reuses the buffers in `spare`.
-    pub(crate) fn of_value_in(value: Value<'_>, spare: &mut SpareIds) -> Option<Self> {
+    pub(crate) fn of_value_in(value: Value<'_>, spare: &mut IdBuffers) -> Option<Self> {
         let raw = value.raw();
         let text = match value.kind() {
             Kind::String => Some(value.as_str()?),
@@ -62,7 +62,7 @@ impl Id {
     }
 
     /// Returns this id's buffers to `spare` for reuse.
-    pub(crate) fn recycle(self, spare: &mut SpareIds) {
+    pub(crate) fn recycle(self, spare: &mut IdBuffers) {
         spare.token = self.token;
         if let Some(text) = self.text {
             spare.text = text;

@@ -39,7 +39,7 @@ pub enum ServerMessage {
     },
     Response(RpcResponse),
     /// A malformed or ambiguous message.
-    Rubbish(Rubbish),
+    Rubbish(InvalidServerMessage),
 }
 
 /// The parts of a JSON-RPC response that the gateway acts on.
@@ -58,7 +58,7 @@ pub struct RpcResponse {
 
 /// A server's notification about a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskNews {
+pub struct TaskNotification {
     /// The task's id.
     pub task: String,
     /// The task's state, classified like a response to `tasks/get`.
@@ -80,7 +80,7 @@ pub enum ResponseClass {
 
 /// Why a message from an upstream server is malformed or ambiguous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rubbish {
+pub enum InvalidServerMessage {
     /// Too many fields or input requests.
     Crowded,
     /// A duplicate key in an object that the gateway inspects.
@@ -107,7 +107,7 @@ pub fn inspect(message: &[u8]) -> ServerMessage {
 
 /// A fast path of [`inspect`] for a strictly parsed message. Returns `None` unless the message is a
 /// result with only the common fields, which carry no handles and no requests.
-pub fn usual_response(message: Value<'_>) -> Option<RpcResponse> {
+pub fn classify_simple_response(message: Value<'_>) -> Option<RpcResponse> {
     let (mut id, mut result) = (None, None);
     for (key, value) in message.entries() {
         match key.as_plain_str()? {
@@ -134,13 +134,13 @@ pub fn usual_response(message: Value<'_>) -> Option<RpcResponse> {
     })
 }
 
-/// Classifies a notification that contains a task ([`crate::methods::is_task_news`]).
-pub fn task_news(message: &[u8]) -> Result<TaskNews, Rubbish> {
-    let text = from_utf8(message).map_err(|_| Rubbish::NotAnObject)?;
-    let params = RawMembers::read(text, ENVELOPE)?.get("params");
-    let told = classify(params.ok_or(Rubbish::NotAMessage)?, None)?;
-    Ok(TaskNews {
-        task: told.task.ok_or(Rubbish::NotAMessage)?,
+/// Classifies a notification that contains a task ([`crate::methods::is_task_notification`]).
+pub fn inspect_task_notification(message: &[u8]) -> Result<TaskNotification, InvalidServerMessage> {
+    let text = from_utf8(message).map_err(|_| InvalidServerMessage::NotAnObject)?;
+    let params = RawFields::read(text, ENVELOPE)?.get("params");
+    let told = classify(params.ok_or(InvalidServerMessage::NotAMessage)?, None)?;
+    Ok(TaskNotification {
+        task: told.task.ok_or(InvalidServerMessage::NotAMessage)?,
         answer: RpcResponse {
             id: None,
             class: told.class,
@@ -150,24 +150,24 @@ pub fn task_news(message: &[u8]) -> Result<TaskNews, Rubbish> {
     })
 }
 
-fn read(message: &[u8]) -> Result<ServerMessage, Rubbish> {
-    let text = from_utf8(message).map_err(|_| Rubbish::NotAnObject)?;
-    let (envelope, of_result) = RawMembers::split(text)?;
+fn read(message: &[u8]) -> Result<ServerMessage, InvalidServerMessage> {
+    let text = from_utf8(message).map_err(|_| InvalidServerMessage::NotAnObject)?;
+    let (envelope, of_result) = RawFields::split(text)?;
     let envelope = envelope.checked(ENVELOPE)?;
     if envelope
         .get("jsonrpc")
         .is_some_and(|version| version != r#""2.0""#)
     {
-        return Err(Rubbish::NotAMessage);
+        return Err(InvalidServerMessage::NotAMessage);
     }
     let id = envelope.get("id");
     let (result, error) = (envelope.get("result"), envelope.get("error"));
     if let Some(method) = envelope.get("method") {
-        let method = string(method).ok_or(Rubbish::NotAMessage)?;
+        let method = string(method).ok_or(InvalidServerMessage::NotAMessage)?;
         return match (id.map(Id::of_raw), result.or(error)) {
             (None, None) => Ok(ServerMessage::Notification { method }),
             (Some(Some(id)), None) => Ok(ServerMessage::Request { id, method }),
-            (_, Some(_)) | (Some(None), None) => Err(Rubbish::NotAMessage),
+            (_, Some(_)) | (Some(None), None) => Err(InvalidServerMessage::NotAMessage),
         };
     }
     // JSON-RPC 1.0 peers send both fields, one of them null.
@@ -179,17 +179,17 @@ fn read(message: &[u8]) -> Result<ServerMessage, Rubbish> {
     };
     let told = match (result, error) {
         (Some(result), None) => classify(result, of_result)?,
-        (None, Some(error)) if is_null(&error) => return Err(Rubbish::NotAMessage),
+        (None, Some(error)) if is_null(&error) => return Err(InvalidServerMessage::NotAMessage),
         (None, Some(error)) => Classified {
             asks: asked_by_error(error)?,
             ..Classified::of(ResponseClass::RpcError)
         },
-        (Some(_), Some(_)) | (None, None) => return Err(Rubbish::NotAMessage),
+        (Some(_), Some(_)) | (None, None) => return Err(InvalidServerMessage::NotAMessage),
     };
     let id = match id.filter(|id| !is_null(id)) {
-        Some(id) => Some(Id::of_raw(id).ok_or(Rubbish::NotAMessage)?),
+        Some(id) => Some(Id::of_raw(id).ok_or(InvalidServerMessage::NotAMessage)?),
         None if told.class == ResponseClass::RpcError => None,
-        None => return Err(Rubbish::NotAMessage),
+        None => return Err(InvalidServerMessage::NotAMessage),
     };
     Ok(ServerMessage::Response(RpcResponse {
         id,
@@ -219,16 +219,19 @@ impl Classified {
 }
 
 /// `members` holds the fields of `result`, if they have already been split.
-fn classify(result: &str, members: Option<RawMembers<'_>>) -> Result<Classified, Rubbish> {
+fn classify(
+    result: &str,
+    members: Option<RawFields<'_>>,
+) -> Result<Classified, InvalidServerMessage> {
     if !result.starts_with('{') {
         return Ok(Classified::of(ResponseClass::Ok));
     }
     let members = match members {
         Some(members) => members.checked(RESULT)?,
-        None => RawMembers::read(result, RESULT)?,
+        None => RawFields::read(result, RESULT)?,
     };
     // Version 2025-11-25 nests the id in `task`; 2026-07-28 has it at the top level of the result.
-    let task = members.get("task").map(|task| RawMembers::read(task, &[]));
+    let task = members.get("task").map(|task| RawFields::read(task, &[]));
     let task = task.and_then(Result::ok);
     let task = task.as_ref().and_then(|task| task.get("taskId"));
     let task = members.get("taskId").or(task).and_then(handle);
@@ -236,7 +239,7 @@ fn classify(result: &str, members: Option<RawMembers<'_>>) -> Result<Classified,
     let mut asks = asked_by(&members)?;
     // A task contains its call's result, which a client treats like a direct response.
     if let Some(inner) = members.get("result").filter(|inner| inner.starts_with('{')) {
-        asks.extend(asked_by(&RawMembers::read(inner, RESULT)?)?);
+        asks.extend(asked_by(&RawFields::read(inner, RESULT)?)?);
     }
     Ok(Classified {
         class: class_of(&members),
@@ -246,7 +249,7 @@ fn classify(result: &str, members: Option<RawMembers<'_>>) -> Result<Classified,
     })
 }
 
-fn class_of(members: &RawMembers<'_>) -> ResponseClass {
+fn class_of(members: &RawFields<'_>) -> ResponseClass {
     let kind = members.get("resultType").and_then(string);
     let wants_input = kind.is_some_and(|kind| kind == "input_required");
     let is_error = members.get("isError");
@@ -260,28 +263,28 @@ fn class_of(members: &RawMembers<'_>) -> ResponseClass {
 }
 
 /// Treats `null` as absent, since some servers write it when they have no input requests.
-fn input_requests<'m>(result: &RawMembers<'m>) -> Option<&'m str> {
+fn input_requests<'m>(result: &RawFields<'m>) -> Option<&'m str> {
     let requests = result.get("inputRequests")?;
     (requests != "null").then_some(requests)
 }
 
 /// The methods requested by a result's input requests, or by the error that a task ended with.
-fn asked_by(result: &RawMembers<'_>) -> Result<Vec<String>, Rubbish> {
+fn asked_by(result: &RawFields<'_>) -> Result<Vec<String>, InvalidServerMessage> {
     let requests = input_requests(result).map(input_methods).transpose()?;
     let error = result.get("error").map(asked_by_error).transpose()?;
     Ok(requests.into_iter().chain(error).flatten().collect())
 }
 
 /// In 2025-11-25, one error code sends the user to URLs. That counts as an elicitation request.
-fn asked_by_error(error: &str) -> Result<Vec<String>, Rubbish> {
+fn asked_by_error(error: &str) -> Result<Vec<String>, InvalidServerMessage> {
     /// The code of the specification's `URLElicitationRequiredError`.
     const URL_ELICITATION_REQUIRED: f64 = -32_042.0;
     if !error.starts_with('{') {
         return Ok(Vec::new());
     }
-    let (members, _) = RawMembers::split(error)?;
+    let (members, _) = RawFields::split(error)?;
     if members.0.len() > REPLY_MEMBERS_MAX {
-        return Err(Rubbish::Crowded);
+        return Err(InvalidServerMessage::Crowded);
     }
     let is_that = |code: &str| {
         let text = string(code).unwrap_or_else(|| code.to_owned());
@@ -292,20 +295,20 @@ fn asked_by_error(error: &str) -> Result<Vec<String>, Rubbish> {
     Ok(asks.then(|| ELICIT.to_owned()).into_iter().collect())
 }
 
-fn input_methods(requests: &str) -> Result<Vec<String>, Rubbish> {
-    let requests = RawMembers::read(requests, &[])?;
+fn input_methods(requests: &str) -> Result<Vec<String>, InvalidServerMessage> {
+    let requests = RawFields::read(requests, &[])?;
     if requests.0.len() > INPUT_REQUESTS_MAX {
-        return Err(Rubbish::Crowded);
+        return Err(InvalidServerMessage::Crowded);
     }
     requests
         .0
         .iter()
         .map(|(_, request)| {
-            let request = RawMembers::read(request, ENVELOPE)?;
+            let request = RawFields::read(request, ENVELOPE)?;
             request
                 .get("method")
                 .and_then(string)
-                .ok_or(Rubbish::NotAMessage)
+                .ok_or(InvalidServerMessage::NotAMessage)
         })
         .collect()
 }
@@ -323,17 +326,20 @@ fn handle(value: &str) -> Option<String> {
 
 /// The fields of one object, with each value as raw text.
 #[derive(Default)]
-pub(crate) struct RawMembers<'m>(Vec<(Cow<'m, str>, &'m str)>);
+pub(crate) struct RawFields<'m>(Vec<(Cow<'m, str>, &'m str)>);
 
-impl<'m> RawMembers<'m> {
+impl<'m> RawFields<'m> {
     /// Reads an object with no key twice, and none that could be mistaken for one of `protocol`.
-    pub(crate) fn read(text: &'m str, protocol: &[&'static str]) -> Result<Self, Rubbish> {
+    pub(crate) fn read(
+        text: &'m str,
+        protocol: &[&'static str],
+    ) -> Result<Self, InvalidServerMessage> {
         Self::split(text)?.0.checked(protocol)
     }
 
     /// The unchecked fields of an object, and those of its `result` if the same pass found them.
     /// Falls back to `serde_json` if skimming gives up on the text.
-    fn split(text: &'m str) -> Result<(Self, Option<Self>), Rubbish> {
+    fn split(text: &'m str) -> Result<(Self, Option<Self>), InvalidServerMessage> {
         let (mut members, mut nested, mut of_result) = (Self::default(), Self::default(), None);
         let is_object = InstructionSet::best().skim(text, |field| {
             if field.is_nested {
@@ -348,7 +354,7 @@ impl<'m> RawMembers<'m> {
         if is_object {
             return Ok((members, of_result));
         }
-        let members = serde_json::from_str(text).map_err(|_| Rubbish::NotAnObject)?;
+        let members = serde_json::from_str(text).map_err(|_| InvalidServerMessage::NotAnObject)?;
         Ok((members, None))
     }
 
@@ -359,17 +365,17 @@ impl<'m> RawMembers<'m> {
         }
     }
 
-    fn checked(self, protocol: &[&'static str]) -> Result<Self, Rubbish> {
+    fn checked(self, protocol: &[&'static str]) -> Result<Self, InvalidServerMessage> {
         if self.0.len() > REPLY_MEMBERS_MAX {
-            return Err(Rubbish::Crowded);
+            return Err(InvalidServerMessage::Crowded);
         }
         let mut keys: Vec<&str> = self.0.iter().map(|(key, _)| &**key).collect();
         if let Some(ours) = keys.iter().find_map(|key| mistaken_for(key, protocol)) {
-            return Err(Rubbish::MistakableKey(ours));
+            return Err(InvalidServerMessage::MistakableKey(ours));
         }
         keys.sort_unstable();
         if keys.array_windows().any(|[one, two]| one == two) {
-            return Err(Rubbish::DuplicateKey);
+            return Err(InvalidServerMessage::DuplicateKey);
         }
         Ok(self)
     }
@@ -418,18 +424,18 @@ impl<'m> RawMembers<'m> {
     }
 }
 
-impl<'de: 'm, 'm> Deserialize<'de> for RawMembers<'m> {
+impl<'de: 'm, 'm> Deserialize<'de> for RawFields<'m> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Object;
         impl<'de> Visitor<'de> for Object {
-            type Value = RawMembers<'de>;
+            type Value = RawFields<'de>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an object")
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-                let mut members = RawMembers::default();
+                let mut members = RawFields::default();
                 while let Some((key, value)) = map.next_entry::<String, &RawValue>()? {
                     members.push(key.into(), value.get());
                 }

@@ -1,7 +1,7 @@
 //! Parses and serializes MCP messages. Has no sockets, HTTP server, clock, threads or policy.
 //!
 //! - From clients: [`Reader`] parses a body into a [`Message`], [`Headers`] are validated against
-//!   it, and [`Glimpse`] finds the request ID in a body that is rejected.
+//!   it, and [`RequestIdScanner`] finds the request ID in a body that is rejected.
 //! - From servers: [`sse::Splitter`] splits a stream into events, [`inspect::inspect`] classifies a
 //!   message, and [`list::filter`] removes hidden tools from a list.
 //! - From the gateway: [`reply`] builds its own responses; [`with_meta`] and
@@ -33,11 +33,11 @@ mod peek_id;
 pub use crate::headers::{HeaderFault, Headers, Wire, check_method};
 pub use crate::id::Id;
 pub use crate::limits::MessageLimits;
-pub use crate::malformed::{INVALID_REQUEST, Malformed, MalformedKind, PARSE_ERROR, RefusedBody};
+pub use crate::malformed::{INVALID_REQUEST, Malformed, MalformedKind, PARSE_ERROR, RejectedBody};
 pub use crate::message::{ArgumentKeys, Message, MessageHead, Reader, ToolCall, is_traceparent};
 pub use crate::meta::{with_changing_tools, with_meta, with_notice};
 pub use crate::params::ParamHeaders;
 pub use crate::parse::Parser;
-pub use crate::peek_id::Glimpse;
+pub use crate::peek_id::RequestIdScanner;
 pub use crate::reply::JsonReply;
 pub use crate::versions::{Era, Version};

@@ -261,8 +261,8 @@ fn page<E: Into<ListEntry>>(
     let (mut shown_names, mut left_out) = (Vec::new(), Vec::new());
     for (at, (tool, name)) in tools.elements().zip(&names).enumerate() {
         let is_one = |name: &&String| times.get(name.as_str()) == Some(&1);
-        let judged = name.as_ref().filter(|name| !is_odd(at) && is_one(name));
-        let Some(name) = judged else {
+        let evaluated = name.as_ref().filter(|name| !is_odd(at) && is_one(name));
+        let Some(name) = evaluated else {
             if left_out.len() < LEFT_OUT_NAMED_MAX {
                 left_out.push(name.clone().unwrap_or_else(|| format!("#{at}")));
             }

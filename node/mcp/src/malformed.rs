@@ -5,7 +5,7 @@ use thiserror::Error;
 use tollbook_policy::json::{Kind, ParseErrorKind, ProfileErrorKind};
 
 use crate::id::Id;
-use crate::peek_id::Glimpse;
+use crate::peek_id::RequestIdScanner;
 
 /// JSON-RPC: the body is not JSON.
 pub const PARSE_ERROR: i32 = -32_700;
@@ -15,7 +15,7 @@ pub const INVALID_REQUEST: i32 = -32_600;
 /// A rejected body, with the id for the error response if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{malformed}")]
-pub struct RefusedBody {
+pub struct RejectedBody {
     pub malformed: Malformed,
     /// The request's own id, if that much could be read.
     pub id: Option<Id>,
@@ -23,10 +23,10 @@ pub struct RefusedBody {
     pub waits: bool,
 }
 
-impl RefusedBody {
+impl RejectedBody {
     /// Builds the rejection, recovering the id from `body` if possible.
     pub(crate) fn of(body: &[u8], malformed: Malformed) -> Self {
-        let glimpse = Glimpse::of(body);
+        let glimpse = RequestIdScanner::of(body);
         Self {
             malformed,
             id: glimpse.id(),
@@ -35,7 +35,7 @@ impl RefusedBody {
     }
 }
 
-impl From<Malformed> for RefusedBody {
+impl From<Malformed> for RejectedBody {
     fn from(malformed: Malformed) -> Self {
         Self {
             malformed,

@@ -11,7 +11,7 @@ use crate::id::{self, Id, refilled};
 use crate::limits::{
     ARGUMENT_KEY_BYTES, ARGUMENT_KEYS_MAX, BATCH_MESSAGES_MAX, CLIENT_LABEL_BYTES, MessageLimits,
 };
-use crate::malformed::{Malformed, MalformedKind, RefusedBody};
+use crate::malformed::{Malformed, MalformedKind, RejectedBody};
 use crate::methods::{LISTEN, NOTIFICATIONS_PREFIX, TOOLS_CALL, is_request_name};
 use crate::parse::Parser;
 
@@ -20,13 +20,13 @@ use crate::parse::Parser;
 pub struct Reader {
     parser: Parser,
     limits: MessageLimits,
-    spare: SpareMessages,
+    spare: MessageBuffers,
 }
 
 /// Buffers of recycled messages, for reuse.
 #[derive(Debug, Default)]
-struct SpareMessages {
-    id: id::SpareIds,
+struct MessageBuffers {
+    id: id::IdBuffers,
     method: String,
 }
 
@@ -36,18 +36,18 @@ impl Reader {
         Self {
             parser: Parser::new(limits.json),
             limits,
-            spare: SpareMessages::default(),
+            spare: MessageBuffers::default(),
         }
     }
 
     /// Parses `body` as exactly one message.
-    pub fn read(&mut self, body: Vec<u8>) -> Result<Message, RefusedBody> {
+    pub fn read(&mut self, body: Vec<u8>) -> Result<Message, RejectedBody> {
         let json = self.parser.parse_request(body)?;
         Message::of_json(json, &self.limits, &mut self.spare)
     }
 
     /// Splits a batch into the raw bytes of its elements, without checking that they are messages.
-    pub fn split(&mut self, body: Vec<u8>) -> Result<Vec<Vec<u8>>, RefusedBody> {
+    pub fn split(&mut self, body: Vec<u8>) -> Result<Vec<Vec<u8>>, RejectedBody> {
         let json = self.parser.parse(body)?;
         let root = json.root();
         let messages = root.elements().map(|message| message.raw().into());
@@ -133,8 +133,8 @@ impl Message {
     fn of_json(
         json: Json,
         limits: &MessageLimits,
-        spare: &mut SpareMessages,
-    ) -> Result<Self, RefusedBody> {
+        spare: &mut MessageBuffers,
+    ) -> Result<Self, RejectedBody> {
         let root = json.root();
         match root.kind() {
             Kind::Object => {}
@@ -155,7 +155,7 @@ impl Message {
                 return Err(MalformedKind::MixedMessage.at(root.offset()).into());
             }
             (Err(malformed), _) => {
-                return Err(RefusedBody::of(json.text().as_bytes(), malformed));
+                return Err(RejectedBody::of(json.text().as_bytes(), malformed));
             }
         };
         Ok(Self { json, head })
@@ -272,7 +272,7 @@ impl Message {
     }
 
     /// Whether the client subscribes to `what`, a key of `params.notifications`.
-    pub fn is_to_hear_of(&self, what: &str) -> bool {
+    pub fn subscribes_to(&self, what: &str) -> bool {
         let wanted = self
             .heard_of()
             .and_then(|wanted| wanted.get(what)?.as_bool());
@@ -337,7 +337,7 @@ fn is_there(value: &Value<'_>) -> bool {
 fn read_id(
     value: Value<'_>,
     limits: &MessageLimits,
-    spare: &mut id::SpareIds,
+    spare: &mut id::IdBuffers,
 ) -> Result<Id, Malformed> {
     let limit = limits.id_bytes;
     if value.raw().len() > limit {
@@ -356,7 +356,7 @@ fn read_shape(
     root: Value<'_>,
     has_id: bool,
     limits: &MessageLimits,
-    spare: &mut SpareMessages,
+    spare: &mut MessageBuffers,
 ) -> Result<MessageShape, Malformed> {
     let wanted = ["jsonrpc", "method", "params", "result", "error"];
     let [version, method, params, result, error] = members(root, ENVELOPE, wanted)?;
@@ -395,7 +395,7 @@ fn read_method(
     method: Value<'_>,
     has_id: bool,
     limits: &MessageLimits,
-    spare: &mut SpareMessages,
+    spare: &mut MessageBuffers,
 ) -> Result<String, Malformed> {
     let refuse = |kind: MalformedKind| Err(kind.at(method.offset()));
     let Some(name) = method.as_str().filter(|name| !name.is_empty()) else {

@@ -1,7 +1,7 @@
 //! Adds the gateway's own fields to a server's result.
 
 use crate::fold::{ENVELOPE, RESULT};
-use crate::inspect::RawMembers;
+use crate::inspect::RawFields;
 use crate::reply::quoted;
 
 /// Sets `key` in the result's `_meta` to the JSON text `value`, replacing the server's value. A
@@ -9,10 +9,10 @@ use crate::reply::quoted;
 /// Returns `None` if the response has no result that is an object.
 pub fn with_meta(response: &[u8], key: &str, value: &str) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
-    let envelope = RawMembers::read(text, ENVELOPE).ok()?;
-    let result = RawMembers::read(envelope.get("result")?, RESULT).ok()?;
+    let envelope = RawFields::read(text, ENVELOPE).ok()?;
+    let result = RawFields::read(envelope.get("result")?, RESULT).ok()?;
     let meta = result.get("_meta");
-    let meta = meta.and_then(|meta| RawMembers::read(meta, &[]).ok());
+    let meta = meta.and_then(|meta| RawFields::read(meta, &[]).ok());
     let meta = meta.unwrap_or_default().with(key, value);
     let result = result.with("_meta", &meta);
     Some(envelope.with("result", &result).into_bytes())
@@ -23,12 +23,12 @@ pub fn with_meta(response: &[u8], key: &str, value: &str) -> Option<Vec<u8>> {
 /// result.
 pub fn with_notice(response: &[u8], notice: &str) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
-    let envelope = RawMembers::read(text, ENVELOPE).ok()?;
-    let result = RawMembers::read(envelope.get("result")?, RESULT).ok()?;
+    let envelope = RawFields::read(text, ENVELOPE).ok()?;
+    let result = RawFields::read(envelope.get("result")?, RESULT).ok()?;
     let result = match result.get("result") {
         // A task holds the result of its call.
         Some(inner) => {
-            let inner = RawMembers::read(inner, RESULT).ok()?;
+            let inner = RawFields::read(inner, RESULT).ok()?;
             result.with("result", &result_with_notice(&inner, notice)?)
         }
         None => result_with_notice(&result, notice)?,
@@ -36,7 +36,7 @@ pub fn with_notice(response: &[u8], notice: &str) -> Option<Vec<u8>> {
     Some(envelope.with("result", &result).into_bytes())
 }
 
-fn result_with_notice(result: &RawMembers<'_>, notice: &str) -> Option<String> {
+fn result_with_notice(result: &RawFields<'_>, notice: &str) -> Option<String> {
     let text = quoted(notice);
     let block = format!(r#"{{"type":"text","text":{text}}}"#);
     let has = |key| result.get(key).is_some();
@@ -64,10 +64,10 @@ fn result_with_notice(result: &RawMembers<'_>, notice: &str) -> Option<String> {
 /// if it is already set, or if the server has no tools.
 pub fn with_changing_tools(response: &[u8]) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
-    let envelope = RawMembers::read(text, ENVELOPE).ok()?;
-    let result = RawMembers::read(envelope.get("result")?, RESULT).ok()?;
-    let capabilities = RawMembers::read(result.get("capabilities")?, &["tools"]).ok()?;
-    let tools = RawMembers::read(capabilities.get("tools")?, &["listChanged"]).ok()?;
+    let envelope = RawFields::read(text, ENVELOPE).ok()?;
+    let result = RawFields::read(envelope.get("result")?, RESULT).ok()?;
+    let capabilities = RawFields::read(result.get("capabilities")?, &["tools"]).ok()?;
+    let tools = RawFields::read(capabilities.get("tools")?, &["listChanged"]).ok()?;
     if tools
         .get("listChanged")
         .is_some_and(|changes| changes == "true")

@@ -69,7 +69,7 @@ impl ParamHeaders {
                 .filter(|value| matches!(value.kind(), Kind::Bool | Kind::Number | Kind::String));
             match (value, header(name).map(decode)) {
                 (None, None) => Ok(()),
-                (Some(value), Some(Some(text))) if value.is_said_by(&text) => Ok(()),
+                (Some(value), Some(Some(text))) if value.equals_unquoted(&text) => Ok(()),
                 (Some(_), None) => Err(HeaderFault::Absent { header: HEADER }),
                 (_, Some(None)) => Err(HeaderFault::Unreadable { header: HEADER }),
                 (_, Some(Some(_))) => Err(HeaderFault::Mismatch { header: HEADER }),

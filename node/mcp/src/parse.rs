@@ -1,18 +1,18 @@
 //! Parses a body in place into one JSON document of the strict profile.
 
 use tollbook_policy::json::{
-    self, InstructionSet, Json, JsonText, ParseError, ProfileErrorKind, ProfileLimits, Spare,
+    self, InstructionSet, Json, JsonText, ParseError, ProfileErrorKind, ProfileLimits, TapeBuffers,
 };
 
 use crate::limits::SCRATCH_KEPT_BYTES;
-use crate::malformed::{Malformed, MalformedKind, RefusedBody};
+use crate::malformed::{Malformed, MalformedKind, RejectedBody};
 
 /// A JSON parser with reusable buffers. Use one per thread.
 #[derive(Debug)]
 pub struct Parser {
     limits: ProfileLimits,
     /// Buffers of recycled documents.
-    spare: Spare,
+    spare: TapeBuffers,
 }
 
 impl Parser {
@@ -20,7 +20,7 @@ impl Parser {
     pub fn new(limits: ProfileLimits) -> Self {
         Self {
             limits,
-            spare: Spare::default(),
+            spare: TapeBuffers::default(),
         }
     }
 
@@ -32,11 +32,11 @@ impl Parser {
     }
 
     /// Like [`Self::parse`], but a rejection includes the request's id if it can be recovered.
-    pub(crate) fn parse_request(&mut self, body: Vec<u8>) -> Result<Json, RefusedBody> {
+    pub(crate) fn parse_request(&mut self, body: Vec<u8>) -> Result<Json, RejectedBody> {
         let text = self.text(body)?;
         self.read(text).map_err(|text| {
-            let refused = RefusedBody::of(text.as_bytes(), MalformedKind::Disagreement.at(0));
-            RefusedBody {
+            let refused = RejectedBody::of(text.as_bytes(), MalformedKind::Disagreement.at(0));
+            RejectedBody {
                 malformed: self.explain(text),
                 ..refused
             }
@@ -64,7 +64,7 @@ impl Parser {
     pub fn recycle(&mut self, json: Json) -> JsonText {
         let text = self.spare.recycle(json);
         if self.spare.size_bytes() > SCRATCH_KEPT_BYTES {
-            self.spare = Spare::default();
+            self.spare = TapeBuffers::default();
         }
         text
     }

@@ -18,7 +18,7 @@ const NOTIFICATION: &[u8] = b"\"notifications/";
 
 /// Scans a body incrementally for its request id, in bounded memory.
 #[derive(Debug)]
-pub struct Glimpse {
+pub struct RequestIdScanner {
     at: At,
     /// UTF-8 state: the minimum value of the next continuation byte, and how many remain.
     character: (u8, u8),
@@ -59,7 +59,7 @@ enum At {
     Lost,
 }
 
-impl Default for Glimpse {
+impl Default for RequestIdScanner {
     fn default() -> Self {
         Self {
             at: At::Before,
@@ -73,7 +73,7 @@ impl Default for Glimpse {
     }
 }
 
-impl Glimpse {
+impl RequestIdScanner {
     /// Scans a complete body.
     pub fn of(body: &[u8]) -> Self {
         Self::default().after(body)
@@ -254,17 +254,17 @@ mod tests {
     use super::*;
 
     fn found(body: &str) -> Option<String> {
-        let mut piecewise = Glimpse::default();
+        let mut piecewise = RequestIdScanner::default();
         for byte in body.as_bytes() {
             piecewise = piecewise.after(&[*byte]);
         }
-        let id = Glimpse::of(body.as_bytes()).id();
+        let id = RequestIdScanner::of(body.as_bytes()).id();
         assert_eq!(id, piecewise.id(), "{body}");
         id.map(|id| id.token().to_owned())
     }
 
     #[test]
-    fn the_id_of_a_request_is_found_wherever_it_stands() {
+    fn the_request_id_is_found_at_any_position() {
         for (body, id) in [
             (r#"{"jsonrpc":"2.0","id":7,"method":"a"}"#, "7"),
             (
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn who_sends_a_notification_or_a_response_waits_for_nothing() {
+    fn notifications_and_responses_expect_no_response() {
         for (body, waits) in [
             (
                 r#"{"method":"notifications/cancelled","params":{"n":1e999}}"#,
@@ -304,12 +304,16 @@ mod tests {
             (r#"{"method":"notifications/x""#, true),
             (r#"{"id":1}"#, true),
         ] {
-            assert_eq!(Glimpse::of(body.as_bytes()).waits(), waits, "{body}");
+            assert_eq!(
+                RequestIdScanner::of(body.as_bytes()).waits(),
+                waits,
+                "{body}"
+            );
         }
     }
 
     #[test]
-    fn where_two_readers_could_differ_there_is_none() {
+    fn an_ambiguous_body_yields_no_id() {
         let long = format!(r#"{{"id":{},"method":"a"}}"#, "7".repeat(2_000));
         for body in [
             "",
@@ -339,14 +343,14 @@ mod tests {
     }
 
     #[test]
-    fn in_another_encoding_than_utf_8_there_is_none() {
+    fn a_body_that_is_not_utf_8_yields_no_id() {
         // Shift-JIS writes one character as 0x95 0x5c, and 0x5c is a backslash.
         let body = [
             &br#"{"id":1,"method":"a","params":{"a":""#[..],
             &[0x95, 0x5c],
             br#"","b":"","id":2,"c":""}}"#,
         ];
-        assert_eq!(Glimpse::of(&body.concat()).id(), None);
+        assert_eq!(RequestIdScanner::of(&body.concat()).id(), None);
         for odd in [
             &[0xc0, 0xa2][..],
             &[0xe0, 0x80, 0xa2],
@@ -354,7 +358,7 @@ mod tests {
             &[0xe2, 0x82],
         ] {
             let body = [&br#"{"id":1,"method":""#[..], odd, b"\"}"].concat();
-            assert_eq!(Glimpse::of(&body).id(), None, "{odd:?}");
+            assert_eq!(RequestIdScanner::of(&body).id(), None, "{odd:?}");
         }
     }
 }

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use crate::headers::{HeaderFault, INVALID_PARAMS, MODERN_VERSIONS};
 use crate::id::Id;
-use crate::malformed::RefusedBody;
+use crate::malformed::RejectedBody;
 use crate::versions::Era;
 
 /// The method is denied by policy.
@@ -164,7 +164,7 @@ pub fn upstream_failed(status: u16, id: &Id, why: &str) -> JsonReply {
 }
 
 /// The error for a body that is not exactly one valid message.
-pub fn malformed(refused: &RefusedBody) -> JsonReply {
+pub fn malformed(refused: &RejectedBody) -> JsonReply {
     let malformed = &refused.malformed;
     let text = malformed.to_string();
     error(

@@ -162,7 +162,7 @@ impl Splitter {
 /// ends lines at CR and LF. Clients that split text as Python does also end them at other
 /// characters, and could see a `data` line inside a comment or a string. Valid JSON has those
 /// characters only inside strings, where an escape is equivalent.
-pub fn one_reading(raw: Vec<u8>) -> Vec<u8> {
+pub fn escape_extra_line_breaks(raw: Vec<u8>) -> Vec<u8> {
     let ends_lines = |at: usize| match raw.get(at..).unwrap_or_default() {
         // Replace with a space. Deleting the byte could join `d` and `ata:` into uninspected data.
         [0x0b | 0x0c | 0x1c | 0x1d | 0x1e, ..] => Some((1, " ")),
@@ -298,13 +298,16 @@ mod tests {
     #[test]
     fn characters_that_some_clients_end_lines_at_are_escaped_or_gone() {
         let plain = b"data: {\"a\":\"\xc3\xbc\"}\n\n".to_vec();
-        assert_eq!(one_reading(plain.clone()), plain);
+        assert_eq!(escape_extra_line_breaks(plain.clone()), plain);
         let hidden = ":x\u{2028}data: {}\u{85}\u{b}\n\n".to_owned().into_bytes();
-        assert_eq!(one_reading(hidden), b":x\\u2028data: {}\\u0085 \n\n");
+        assert_eq!(
+            escape_extra_line_breaks(hidden),
+            b":x\\u2028data: {}\\u0085 \n\n"
+        );
         for end in ["\u{b}", "\u{c}", "\u{1c}", "\u{85}", "\u{2028}"] {
             let joins = format!("data: 1\nd{end}ata: {{}}\n{end}data: 2\n\n").into_bytes();
             let events = Splitter::new(100)
-                .push(&one_reading(joins))
+                .push(&escape_extra_line_breaks(joins))
                 .expect("an event");
             assert_eq!(events[0].data.as_deref(), Some(&b"1"[..]));
         }

@@ -1,7 +1,7 @@
 //! Checks that vectorised code gives the same result at every offset within a block.
 
-use tollbook_mcp::inspect::{Rubbish, ServerMessage, inspect};
-use tollbook_mcp::sse::one_reading;
+use tollbook_mcp::inspect::{InvalidServerMessage, ServerMessage, inspect};
+use tollbook_mcp::sse::escape_extra_line_breaks;
 use tollbook_mcp::{MalformedKind, MessageLimits, Parser};
 
 /// A stray continuation, cut sequences, overlong forms, a surrogate, and beyond U+10FFFF.
@@ -28,7 +28,7 @@ fn invalid_utf8_is_rejected_with_its_position() {
             let error = parser.parse(body(invalid)).err();
             let seen = error.map(|error| (error.kind, error.at));
             assert_eq!(seen, Some((MalformedKind::NotUtf8, start.len())));
-            let rubbish = ServerMessage::Rubbish(Rubbish::NotAnObject);
+            let rubbish = ServerMessage::Rubbish(InvalidServerMessage::NotAnObject);
             assert_eq!(inspect(&body(invalid)), rubbish);
         }
         assert!(parser.parse(body("😀".as_bytes())).is_ok());
@@ -57,7 +57,10 @@ fn a_message_is_classified_alike_by_skimming_and_by_serde_json() {
         // Skimming gives up on half of a surrogate pair, which classification allows.
         let [skimmed, other] = ["a", r"\ud800"].map(|x| format!(r#"{{"x":"{x}",{fields}}}"#));
         let seen = inspect(skimmed.as_bytes());
-        assert_ne!(seen, ServerMessage::Rubbish(Rubbish::NotAnObject));
+        assert_ne!(
+            seen,
+            ServerMessage::Rubbish(InvalidServerMessage::NotAnObject)
+        );
         assert_eq!(seen, inspect(other.as_bytes()), "{fields}");
     }
 }
@@ -72,7 +75,7 @@ fn each_character_that_some_clients_end_lines_at_is_replaced() {
     ];
     for (end, replacement) in spaces.into_iter().chain(escapes) {
         for before in (0..140).map(|at| format!("—©{}", "x".repeat(at))) {
-            let passed = one_reading(format!("{before}{end}").into_bytes());
+            let passed = escape_extra_line_breaks(format!("{before}{end}").into_bytes());
             assert_eq!(passed, format!("{before}{replacement}").into_bytes());
         }
     }

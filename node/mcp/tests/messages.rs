@@ -64,7 +64,7 @@ fn argument_keys_are_named_up_to_the_limits_and_the_rest_counted() {
 }
 
 #[test]
-fn the_clients_name_is_found_in_both_eras_and_made_harmless() {
+fn the_client_name_is_found_in_both_eras_and_sanitised() {
     let info = r#"{"name":"x\ny","version":"1"}"#;
     let meta = format!(r#"{{"io.modelcontextprotocol/clientInfo":{info}}}"#);
     let modern = call(&format!(r#"{{"name":"a","_meta":{meta}}}"#));
@@ -96,7 +96,7 @@ fn the_clients_name_is_found_in_both_eras_and_made_harmless() {
 }
 
 #[test]
-fn a_trace_parent_is_believed_only_when_it_is_well_formed() {
+fn a_traceparent_is_used_only_if_it_is_well_formed() {
     let good = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let with = |text: &str| {
         call(&format!(
@@ -142,7 +142,7 @@ fn a_denied_call_is_a_tool_result_of_its_era_with_the_requests_own_id() {
 }
 
 #[test]
-fn every_other_answer_has_the_status_and_code_of_its_case() {
+fn each_error_response_has_the_expected_status_and_code() {
     let id = id();
     let cases = [
         (
@@ -188,12 +188,12 @@ fn every_other_answer_has_the_status_and_code_of_its_case() {
             "error": {"code": code, "message": message}});
         assert_eq!(body, want);
     }
-    let nobody = json_of(&reply::unavailable(None, "draining", 1));
-    assert_eq!(nobody["id"], Value::Null);
+    let unknown = json_of(&reply::unavailable(None, "draining", 1));
+    assert_eq!(unknown["id"], Value::Null);
 }
 
 #[test]
-fn a_refusal_says_where_and_what_and_never_what_the_body_said() {
+fn a_rejection_gives_position_and_reason_without_quoting_the_body() {
     let mut reader = Reader::new(MessageLimits::DEFAULT);
     let body = br#"{"jsonrpc":"2.0","id":5,"method":"ping","METHOD":"hunter2"}"#;
     let refused = reader.read(body.to_vec()).unwrap_err();
@@ -238,7 +238,7 @@ fn a_large_body_does_not_stay_in_the_parsers_memory_and_is_read_whole() {
 }
 
 #[test]
-fn a_result_however_deep_is_looked_at_without_recursion() {
+fn a_deeply_nested_result_is_inspected_without_recursion() {
     let deep = format!("{}{}", "[".repeat(1 << 18), "]".repeat(1 << 18));
     let reply = format!(r#"{{"jsonrpc":"2.0","id":1,"result":{{"content":{deep}}}}}"#);
     let ServerMessage::Response(answer) = inspect(reply.as_bytes()) else {
@@ -276,7 +276,7 @@ fn a_carriage_return_at_the_end_of_a_chunk_ends_its_line_at_once() {
 }
 
 #[test]
-fn other_data_leaves_no_two_line_ends_that_become_one() {
+fn replacing_event_data_does_not_merge_line_endings() {
     for stream in ["data: 1\rdata: 2\n\n", "data: 1\nid: 7\rdata: 2\n\n"] {
         let events = Splitter::new(64).push(stream.as_bytes()).unwrap();
         let raw = with_data(&events[0], b"3");
@@ -287,7 +287,7 @@ fn other_data_leaves_no_two_line_ends_that_become_one() {
 }
 
 #[test]
-fn bytes_that_are_no_text_leave_out_the_tool_that_they_are_in() {
+fn invalid_utf8_removes_only_the_affected_tool() {
     let id = read(r#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#);
     let id = id.id().expect("a request has an id").clone();
     let mut parser = Parser::new(MessageLimits::DEFAULT.json);
@@ -331,7 +331,7 @@ fn every_task_that_a_client_names_is_a_handle() {
             "{notifications}"
         );
         let is_to_hear = notifications.contains("toolsListChanged");
-        assert_eq!(message.is_to_hear_of("toolsListChanged"), is_to_hear);
+        assert_eq!(message.subscribes_to("toolsListChanged"), is_to_hear);
     }
     let folded = Reader::new(MessageLimits::DEFAULT).read(listen(r#"{"TaskIds":["t-1"]}"#).into());
     let kind = folded
@@ -342,7 +342,7 @@ fn every_task_that_a_client_names_is_a_handle() {
 }
 
 #[test]
-fn a_list_that_is_denied_is_empty_and_whole() {
+fn a_denied_list_is_empty_and_well_formed() {
     for (method, key) in [
         ("prompts/list", "prompts"),
         ("resources/list", "resources"),

@@ -9,7 +9,7 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use tollbook_mcp::inspect::{ServerMessage, inspect, usual_response};
+use tollbook_mcp::inspect::{ServerMessage, classify_simple_response, inspect};
 use tollbook_mcp::list::{ListReply, filter};
 use tollbook_mcp::sse::{Event, Splitter, SseError, frame, with_data};
 use tollbook_mcp::{Era, MessageLimits, Parser, Reader};
@@ -278,7 +278,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_accepted_means_the_same_to_serde_json(text in text()) {
+    fn serde_json_reads_accepted_texts_the_same_way(text in text()) {
         if let Some(json) = both_ways(&text) {
             let theirs: serde_json::Value = serde_json::from_slice(&text)
                 .map_err(|error| TestCaseError::fail(format!("{error}: {}", json.text())))?;
@@ -299,12 +299,12 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_the_reading_of_a_reply_panic(text in text()) {
+    fn inspecting_a_response_never_panics(text in text()) {
         let _seen = inspect(&text);
     }
 
     #[test]
-    fn chunks_do_not_change_what_a_client_is_told(
+    fn chunk_boundaries_do_not_change_the_events(
         stream in stream(),
         cuts in vec(any::<prop::sample::Index>(), 0..12),
     ) {
@@ -324,7 +324,7 @@ proptest! {
     }
 
     #[test]
-    fn other_data_in_an_event_is_read_back_and_nothing_else_changes(
+    fn replacing_event_data_changes_nothing_else(
         stream in stream(),
         message in "[{}\" a-z\n]{0,20}",
     ) {
@@ -453,7 +453,7 @@ fn objects(members: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn a_usual_response_is_what_the_full_reading_says() {
+fn the_response_fast_path_agrees_with_full_inspection() {
     let results = objects(&[
         r#""_meta":{"taskId":"t"}"#,
         r#""content":[]"#,
@@ -491,7 +491,10 @@ fn a_usual_response_is_what_the_full_reading_says() {
         .map(|result| format!(r#"{{"id":1,"result":{result}}}"#));
     let (mut reader, mut usual) = (ResultReader::default(), 0);
     for message in answers.chain(envelopes) {
-        if let Some(response) = reader.read(message.as_bytes()).and_then(usual_response) {
+        if let Some(response) = reader
+            .read(message.as_bytes())
+            .and_then(classify_simple_response)
+        {
             let seen = inspect(message.as_bytes());
             assert_eq!(ServerMessage::Response(response), seen, "{message}");
             usual += 1;

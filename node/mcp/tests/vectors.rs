@@ -8,7 +8,9 @@
 
 use serde_json::Value;
 
-use tollbook_mcp::inspect::{ResponseClass, Rubbish, ServerMessage, inspect, task_news};
+use tollbook_mcp::inspect::{
+    InvalidServerMessage, ResponseClass, ServerMessage, inspect, inspect_task_notification,
+};
 use tollbook_mcp::list::{ListError, ListReply, filter, filter_event};
 use tollbook_mcp::sse::{Event, Splitter, SseError};
 use tollbook_mcp::{
@@ -52,7 +54,7 @@ fn id(token: &str) -> Id {
 }
 
 #[test]
-fn what_can_be_read_in_two_ways_is_refused_and_the_rest_is_kept_byte_for_byte() {
+fn ambiguous_messages_are_rejected_and_others_are_preserved_exactly() {
     // Reuse one reader, to check that state left by a message does not affect the next.
     let mut reader = Reader::new(MessageLimits::DEFAULT);
     for row in rows(include_str!("vectors/smuggling.jsonl")) {
@@ -212,7 +214,7 @@ fn error_name(error: ListError) -> &'static str {
 }
 
 #[test]
-fn hidden_tools_are_taken_out_and_what_cannot_be_judged_is_never_shown() {
+fn hidden_and_invalid_tools_are_removed_from_lists() {
     let mut parser = Parser::new(MessageLimits::DEFAULT.json);
     let id = id("1");
     let shows = |name: &str| !name.starts_with("hidden");
@@ -300,7 +302,7 @@ fn in_an_event_it_is_the_same(
 }
 
 #[test]
-fn an_upstreams_message_is_what_every_client_would_take_it_for_or_rubbish() {
+fn upstream_messages_are_classified_unambiguously_or_rejected() {
     for row in rows(include_str!("vectors/replies.jsonl")) {
         match inspect(&body(&row)) {
             ServerMessage::Notification { method } => {
@@ -327,11 +329,11 @@ fn an_upstreams_message_is_what_every_client_would_take_it_for_or_rubbish() {
             }
             ServerMessage::Rubbish(why) => {
                 let name = match why {
-                    Rubbish::Crowded => "crowded",
-                    Rubbish::DuplicateKey => "duplicate_key",
-                    Rubbish::MistakableKey(_) => "mistakable_key",
-                    Rubbish::NotAMessage => "not_a_message",
-                    Rubbish::NotAnObject => "not_an_object",
+                    InvalidServerMessage::Crowded => "crowded",
+                    InvalidServerMessage::DuplicateKey => "duplicate_key",
+                    InvalidServerMessage::MistakableKey(_) => "mistakable_key",
+                    InvalidServerMessage::NotAMessage => "not_a_message",
+                    InvalidServerMessage::NotAnObject => "not_an_object",
                 };
                 assert_eq!(Some(name), text(&row, "rubbish"), "{row}");
             }
@@ -340,10 +342,12 @@ fn an_upstreams_message_is_what_every_client_would_take_it_for_or_rubbish() {
 }
 
 #[test]
-fn a_notification_of_a_task_is_read_as_the_answer_to_a_question() {
+fn a_task_notification_is_classified_like_a_tasks_get_response() {
     let news = |params: &str| {
         let method = r#""method":"notifications/tasks""#;
-        task_news(format!(r#"{{"jsonrpc":"2.0",{method},"params":{params}}}"#).as_bytes())
+        inspect_task_notification(
+            format!(r#"{{"jsonrpc":"2.0",{method},"params":{params}}}"#).as_bytes(),
+        )
     };
     let asks = r#""inputRequests":{"a":{"method":"roots/list"}}"#;
     let told = news(&format!(r#"{{"taskId":"t",{asks}}}"#)).unwrap();
@@ -357,11 +361,14 @@ fn a_notification_of_a_task_is_read_as_the_answer_to_a_question() {
         ("7".to_owned(), vec!["7".to_owned()])
     );
     for (params, why) in [
-        ("{}", Rubbish::NotAMessage),
-        (r#"{"taskId":"t","taskId":"u"}"#, Rubbish::DuplicateKey),
+        ("{}", InvalidServerMessage::NotAMessage),
+        (
+            r#"{"taskId":"t","taskId":"u"}"#,
+            InvalidServerMessage::DuplicateKey,
+        ),
         (
             r#"{"taskId":"t","TaskId":"u"}"#,
-            Rubbish::MistakableKey("taskId"),
+            InvalidServerMessage::MistakableKey("taskId"),
         ),
     ] {
         assert_eq!(news(params), Err(why), "{params}");
@@ -369,7 +376,7 @@ fn a_notification_of_a_task_is_read_as_the_answer_to_a_question() {
 }
 
 #[test]
-fn what_the_gate_adds_to_a_result_stands_there_once_and_all_else_as_it_was() {
+fn added_meta_appears_once_and_other_values_are_preserved() {
     let cases = [
         (r#"{}"#, Some(r#"{"_meta":{"k":[1]}}"#)),
         (
@@ -403,7 +410,7 @@ fn what_the_gate_adds_to_a_result_stands_there_once_and_all_else_as_it_was() {
 }
 
 #[test]
-fn a_server_behind_a_gate_has_tools_that_may_change() {
+fn initialize_responses_declare_that_tools_may_change() {
     for (capabilities, wanted) in [
         (
             r#"{"x":1e400,"tools":{}}"#,

@@ -10,7 +10,7 @@ use core::cmp::Ordering;
 use crate::audit::{AuditFields, AuditLevel, AuditSection, Capture, CaptureRule};
 use crate::finding::{Finding, push_token};
 use crate::json::Value;
-use crate::methods::MethodVerdict;
+use crate::methods::MethodDecision;
 use crate::model::{
     Amount, Ask, Condition, DefaultAction, Document, LanguageVersion, Limit, Methods, ResultRule,
     Rule, SchemaMode, Scope, ToolRules, Window,
@@ -142,12 +142,12 @@ impl Policy {
     }
 
     /// The decision on a client's request or notification other than `tools/call`.
-    pub fn method(&self, name: &str) -> MethodVerdict {
+    pub fn method(&self, name: &str) -> MethodDecision {
         self.methods.of_client(name, self.default)
     }
 
     /// The decision on a request from the upstream server to the client.
-    pub fn server_request(&self, name: &str) -> MethodVerdict {
+    pub fn server_request(&self, name: &str) -> MethodDecision {
         self.methods.of_server(name)
     }
 
@@ -170,7 +170,7 @@ impl Policy {
     }
 
     /// Whether it has `capture` or `required`, which earlier releases cannot load.
-    pub fn names_capture(&self) -> bool {
+    pub fn uses_capture_fields(&self) -> bool {
         let mut all = self.audit.all_fields();
         all.any(|fields| fields.capture.is_some() || fields.required.is_some())
     }

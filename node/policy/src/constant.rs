@@ -88,7 +88,7 @@ impl Value<'_> {
     }
 
     /// Whether unquoted `text` denotes this string, boolean or number; `42.0` denotes 42.
-    pub fn is_said_by(self, text: &str) -> bool {
+    pub fn equals_unquoted(self, text: &str) -> bool {
         match (self.kind(), number(self)) {
             (Kind::String, _) => self.is_str(text),
             (_, Some(own)) => parse(text.into(), &ProfileLimits::CALL)
@@ -164,7 +164,7 @@ impl ScalarSet {
 }
 
 /// Whether all servers read every number in `value` the same way.
-pub(crate) fn is_read_alike(value: Value<'_>) -> bool {
+pub(crate) fn has_only_exact_numbers(value: Value<'_>) -> bool {
     value
         .numbers()
         .all(|text| matches!(NumberReading::of(text), NumberReading::Exact(_)))

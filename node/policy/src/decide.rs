@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use regex_automata::util::lazy::Lazy;
 
 use crate::compile::{LimitPlan, OnlyPlan, Plan, Policy, RulePlan};
-use crate::constant::is_read_alike;
+use crate::constant::has_only_exact_numbers;
 use crate::json::{Json, Kind, ProfileLimits, Value, parse};
 use crate::model::{Amount, Condition, DefaultAction, Predicate, SchemaMode};
 use crate::path::{Found, Path, PathStep, read, read_step, root};
@@ -221,11 +221,11 @@ fn holds_throughout(condition: &Condition, arguments: Option<Value<'_>>) -> bool
         ..
     } = condition;
     if !condition.path.has_every() {
-        return judge(test, read(arguments, steps)) == Truth::True;
+        return evaluate(test, read(arguments, steps)) == Truth::True;
     }
     let all_true = for_each(root(arguments), steps, &mut |end| match end {
         PathEnd::NoElements => ControlFlow::Break(()),
-        PathEnd::At(found) if judge(test, found) == Truth::True => ControlFlow::Continue(()),
+        PathEnd::At(found) if evaluate(test, found) == Truth::True => ControlFlow::Continue(()),
         PathEnd::At(_) => ControlFlow::Break(()),
     });
     all_true.is_continue()
@@ -239,14 +239,14 @@ fn holds_somewhere(condition: &Condition, arguments: Option<Value<'_>>) -> Truth
         ..
     } = condition;
     if !condition.path.has_every() {
-        return judge(test, read(arguments, steps));
+        return evaluate(test, read(arguments, steps));
     }
     let mut truth = Truth::False;
     let all_not_true = for_each(root(arguments), steps, &mut |end| {
         let PathEnd::At(found) = end else {
             return ControlFlow::Continue(());
         };
-        match judge(test, found) {
+        match evaluate(test, found) {
             Truth::True => return ControlFlow::Break(()),
             Truth::Indeterminate => truth = Truth::Indeterminate,
             Truth::False => {}
@@ -290,7 +290,7 @@ pub(crate) fn for_each<'d>(
 }
 
 /// Evaluates a test on the result of a path lookup.
-pub(crate) fn judge(test: &Predicate, found: Found<'_>) -> Truth {
+pub(crate) fn evaluate(test: &Predicate, found: Found<'_>) -> Truth {
     match (test, found) {
         (_, Found::Indeterminate) => Truth::Indeterminate,
         (Predicate::Exists(wanted), Found::Absent) => Truth::from(!wanted),
@@ -299,18 +299,18 @@ pub(crate) fn judge(test: &Predicate, found: Found<'_>) -> Truth {
         (Predicate::Seen(_), Found::Absent) => Truth::True,
         (_, Found::Absent) => Truth::False,
         (_, Found::Value(value)) => {
-            judge_value(test, value).map_or(Truth::Indeterminate, Truth::from)
+            evaluate_value(test, value).map_or(Truth::Indeterminate, Truth::from)
         }
     }
 }
 
 /// Evaluates a test on a value. `None` means indeterminate.
-pub(crate) fn judge_value(test: &Predicate, value: Value<'_>) -> Option<bool> {
+pub(crate) fn evaluate_value(test: &Predicate, value: Value<'_>) -> Option<bool> {
     match test {
-        Predicate::Not(test) => judge_value(test, value).map(|holds| !holds),
+        Predicate::Not(test) => evaluate_value(test, value).map(|holds| !holds),
         Predicate::Equals(constant) => {
             let same_type = constant.kind() == value.kind();
-            (same_type && is_read_alike(value)).then(|| constant.equals(value))
+            (same_type && has_only_exact_numbers(value)).then(|| constant.equals(value))
         }
         Predicate::Greater(bound) => constant::number(value).map(|number| number > *bound),
         Predicate::Less(bound) => constant::number(value).map(|number| number < *bound),
@@ -327,11 +327,11 @@ pub(crate) fn judge_value(test: &Predicate, value: Value<'_>) -> Option<bool> {
         // An overlong text is indeterminate, so that padding cannot bypass a `deny_if`.
         Predicate::UrlIn(places) => {
             let text = value.as_str()?;
-            (text.len() <= limits::PLACE_TEXT_BYTES).then(|| places.have(&text))
+            (text.len() <= limits::URL_OR_PATH_BYTES).then(|| places.have(&text))
         }
         Predicate::PathIn(directories) => {
             let text = value.as_str()?;
-            (text.len() <= limits::PLACE_TEXT_BYTES).then(|| directories.have(&text))
+            (text.len() <= limits::URL_OR_PATH_BYTES).then(|| directories.have(&text))
         }
         Predicate::Has(detector) => Some(detector.is_in(value)),
         Predicate::Seen(_) => Some(true),
@@ -344,9 +344,8 @@ fn contains(wanted: &constant::Constant, value: Value<'_>) -> Option<bool> {
         (constant::Constant::Text(wanted), Kind::String) => {
             Some(value.as_str()?.contains(&**wanted))
         }
-        (_, Kind::Array) => {
-            is_read_alike(value).then(|| value.elements().any(|element| wanted.equals(element)))
-        }
+        (_, Kind::Array) => has_only_exact_numbers(value)
+            .then(|| value.elements().any(|element| wanted.equals(element))),
         (_, Kind::Null | Kind::Bool | Kind::Number | Kind::String | Kind::Object) => None,
     }
 }

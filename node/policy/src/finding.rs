@@ -70,12 +70,12 @@ pub fn codes() -> &'static [(&'static str, &'static str)] {
 
 /// A place in a document: a value, or a part of one.
 #[derive(Clone, Debug)]
-pub(crate) struct Spot<'d> {
+pub(crate) struct SourceLocation<'d> {
     value: Value<'d>,
     span: Range<usize>,
 }
 
-impl<'d> From<Value<'d>> for Spot<'d> {
+impl<'d> From<Value<'d>> for SourceLocation<'d> {
     /// Spans the whole value, or only the opening bracket of a multi-line array or object.
     fn from(value: Value<'d>) -> Self {
         let mut span = value.span();
@@ -87,7 +87,7 @@ impl<'d> From<Value<'d>> for Spot<'d> {
     }
 }
 
-impl<'d> Spot<'d> {
+impl<'d> SourceLocation<'d> {
     /// Part of a string. `part` is a range of the unescaped text, and is mapped back to the source.
     pub(crate) fn within(string: Value<'d>, part: &Range<usize>) -> Self {
         let Some(mut chars) = string.chars() else {
@@ -134,7 +134,12 @@ impl<'d> Findings<'d> {
     }
 
     /// Reports an error about a value, part of a value, or a key.
-    pub(crate) fn error(&mut self, code: &'static str, at: impl Into<Spot<'d>>, message: String) {
+    pub(crate) fn error(
+        &mut self,
+        code: &'static str,
+        at: impl Into<SourceLocation<'d>>,
+        message: String,
+    ) {
         self.add(Severity::Error, code, &at.into(), message, None);
     }
 
@@ -142,7 +147,7 @@ impl<'d> Findings<'d> {
     pub(crate) fn error_with_help(
         &mut self,
         code: &'static str,
-        at: impl Into<Spot<'d>>,
+        at: impl Into<SourceLocation<'d>>,
         message: String,
         help: String,
     ) {
@@ -153,7 +158,7 @@ impl<'d> Findings<'d> {
     pub(crate) fn warning(
         &mut self,
         code: &'static str,
-        at: impl Into<Spot<'d>>,
+        at: impl Into<SourceLocation<'d>>,
         message: impl Into<String>,
         help: impl Into<String>,
     ) {
@@ -167,7 +172,7 @@ impl<'d> Findings<'d> {
         &mut self,
         severity: Severity,
         code: &'static str,
-        at: &Spot<'d>,
+        at: &SourceLocation<'d>,
         message: String,
         help: Option<String>,
     ) {

@@ -52,16 +52,17 @@ pub use self::explain::{Explanation, LimitCause, without_policy};
 pub use self::finding::{Finding, Severity, codes, pointer_of};
 pub use self::fold::{folded, folds_to};
 pub use self::layout::layout;
-pub use self::methods::{MethodVerdict, method_without_policy};
+pub use self::methods::{MethodDecision, method_without_policy};
 pub use self::model::{Ask, DefaultAction, LanguageVersion, Scope, Window};
 pub use self::path::{PathPart, path_parts};
 pub use self::placeholder::placeholders;
 pub use self::results::{
-    Delivery, Examined, Inspection, LABELS_KEY, LabelsPlace, ResultReader, write_labels,
+    Delivery, FilterOutcome, Inspection, LABELS_KEY, LabelsInsertionPoint, ResultReader,
+    write_labels,
 };
-pub use self::schema::{Misfit, Schema, Unusable};
+pub use self::schema::{Schema, SchemaViolation, UnusableSchemaPart};
 pub use self::trace::{
-    ElementReadings, IndeterminateReason, Trace, TraceStep, TracedCondition, TracedLimit,
+    IndeterminateReason, PathExpansions, Trace, TraceStep, TracedCondition, TracedLimit,
     TracedRule, TracedStep, TracedValue,
 };
 pub use self::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};

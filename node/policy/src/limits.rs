@@ -34,7 +34,7 @@ pub const FINDINGS: usize = 200;
 /// than [`crate::goregex::SEARCH_STEPS_MAX`].
 pub const REGEX_TEXT_BYTES: usize = 1 << 20;
 /// Bytes of a text that `url_in` or `path_in` evaluates; a longer text is indeterminate.
-pub const PLACE_TEXT_BYTES: usize = 64 << 10;
+pub const URL_OR_PATH_BYTES: usize = 64 << 10;
 /// `results` rules that apply to one response.
 pub const RESULT_RULES: usize = 16;
 /// Labels on one response.

@@ -64,7 +64,7 @@ pub(crate) fn known() -> Vec<&'static str> {
 
 /// The decision on a client's message, based on its method alone.
 #[derive(Debug)]
-pub enum MethodVerdict {
+pub enum MethodDecision {
     /// It may be forwarded, once recorded.
     Allow(Permit),
     /// A `tools/call`, which [`crate::Policy::decide`] evaluates.
@@ -77,18 +77,18 @@ pub enum MethodVerdict {
 }
 
 /// The decision for a grant without a policy, which may use only the methods that always pass.
-pub fn method_without_policy(name: &str) -> MethodVerdict {
-    unconditional(name).unwrap_or(MethodVerdict::Deny(Cause::NoPolicy))
+pub fn method_without_policy(name: &str) -> MethodDecision {
+    unconditional(name).unwrap_or(MethodDecision::Deny(Cause::NoPolicy))
 }
 
-fn unconditional(name: &str) -> Option<MethodVerdict> {
+fn unconditional(name: &str) -> Option<MethodDecision> {
     if PASSING.contains(&name) || CLIENT_NOTIFICATIONS.contains(&name) {
-        return Some(MethodVerdict::Pass);
+        return Some(MethodDecision::Pass);
     }
     if name.starts_with("notifications/") {
-        return Some(MethodVerdict::Drop);
+        return Some(MethodDecision::Drop);
     }
-    (name == "tools/call").then_some(MethodVerdict::Call)
+    (name == "tools/call").then_some(MethodDecision::Call)
 }
 
 /// Why a method pattern is invalid.
@@ -142,34 +142,34 @@ impl Pattern {
 
 impl Methods {
     /// The decision on a client's message.
-    pub(crate) fn of_client(&self, name: &str, default: DefaultAction) -> MethodVerdict {
+    pub(crate) fn of_client(&self, name: &str, default: DefaultAction) -> MethodDecision {
         if let Some(verdict) = unconditional(name) {
             return verdict;
         }
         let listed = self.listed(name);
         match (listed, default) {
-            (Some(DefaultAction::Deny), _) => MethodVerdict::Deny(Cause::Method { listed: true }),
+            (Some(DefaultAction::Deny), _) => MethodDecision::Deny(Cause::Method { listed: true }),
             // Unknown methods are denied even if listed, since they could mean anything to a
             // server.
             (_, _) if !GOVERNED.contains(&name) => {
-                MethodVerdict::Deny(Cause::Method { listed: false })
+                MethodDecision::Deny(Cause::Method { listed: false })
             }
             (Some(DefaultAction::Allow), _) | (None, DefaultAction::Allow) => {
-                MethodVerdict::Allow(Permit::new(Vec::new()))
+                MethodDecision::Allow(Permit::new(Vec::new()))
             }
-            (None, DefaultAction::Deny) => MethodVerdict::Deny(Cause::Method { listed: false }),
+            (None, DefaultAction::Deny) => MethodDecision::Deny(Cause::Method { listed: false }),
         }
     }
 
     /// The decision on a server's request to the client. `default` does not apply to those.
-    pub(crate) fn of_server(&self, name: &str) -> MethodVerdict {
+    pub(crate) fn of_server(&self, name: &str) -> MethodDecision {
         match self.listed(name) {
             Some(DefaultAction::Allow) if FROM_SERVERS.contains(&name) => {
-                MethodVerdict::Allow(Permit::new(Vec::new()))
+                MethodDecision::Allow(Permit::new(Vec::new()))
             }
-            Some(DefaultAction::Deny) => MethodVerdict::Deny(Cause::Method { listed: true }),
+            Some(DefaultAction::Deny) => MethodDecision::Deny(Cause::Method { listed: true }),
             Some(DefaultAction::Allow) | None => {
-                MethodVerdict::Deny(Cause::Method { listed: false })
+                MethodDecision::Deny(Cause::Method { listed: false })
             }
         }
     }

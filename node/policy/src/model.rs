@@ -99,7 +99,7 @@ pub struct Ask {
     /// The time allowed for approving and repeating the call, from its first attempt.
     pub seconds: u32,
     /// The number of distinct approvers.
-    pub people: u8,
+    pub approver_count: u8,
 }
 
 /// The section `methods`.

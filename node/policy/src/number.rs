@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_servers_read_differently_is_ambiguous() {
+    fn numbers_that_servers_read_differently_are_ambiguous() {
         for text in [
             "9007199254740992",
             "-9007199254740992",
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn digits_alone_are_read_as_any_number_is() {
+    fn the_integer_fast_path_agrees_with_the_general_parser() {
         let powers = (0..20).map(|power| 10_u64.pow(power));
         let near = powers
             .chain([INTEGER_MAX])

@@ -61,7 +61,7 @@ impl Policy {
     /// Builds substitute arguments that this policy evaluates exactly like the real ones. `keys`
     /// lists all top-level keys, if the record has them, and `clear` has paths with their JSON
     /// values. Returns `None` if that is not enough information.
-    pub fn stand_in(
+    pub fn substitute_arguments(
         &self,
         tool: &str,
         keys: Option<&[String]>,

@@ -10,7 +10,7 @@ mod texts;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-pub use self::labels::{LABELS_KEY, LabelsPlace, write_labels};
+pub use self::labels::{LABELS_KEY, LabelsInsertionPoint, write_labels};
 pub use self::reader::ResultReader;
 use self::search::RuleSearch;
 use self::texts::{FieldFormat, Texts};
@@ -31,14 +31,14 @@ pub struct Inspection<'p> {
 
 /// The result of filtering one message.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Examined {
+pub struct FilterOutcome {
     pub delivery: Delivery,
     /// Each rule that matched, with its number of matches.
     pub finds: Vec<(String, u64)>,
     /// The size of what the client gets, as a `size` rule counts it.
     pub text_bytes: u64,
     /// Where labels can be added to an unchanged message without reading it again.
-    pub labels_place: Option<LabelsPlace>,
+    pub labels_place: Option<LabelsInsertionPoint>,
 }
 
 /// What the client receives in place of a server's message.
@@ -95,31 +95,31 @@ impl<'p> Inspection<'p> {
     }
 
     /// Filters the `result`, `error` or `params` of one JSON-RPC message.
-    pub fn examine(self, message: &[u8]) -> Examined {
+    pub fn examine(self, message: &[u8]) -> FilterOutcome {
         self.examine_in(message, &mut ResultReader::default())
     }
 
     /// Like [`Self::examine`], with a reader that may have parsed the message already.
-    pub fn examine_in(self, message: &[u8], reader: &mut ResultReader) -> Examined {
+    pub fn examine_in(self, message: &[u8], reader: &mut ResultReader) -> FilterOutcome {
         let json = reader.inspected(message);
         if self.plans().any(|plan| !plan.results.is_empty()) {
             return self.by_rules(json);
         }
         let root = json.map(Json::root);
-        Examined {
+        FilterOutcome {
             delivery: Delivery::Unchanged,
             finds: Vec::new(),
             // If the message does not parse, its length is an upper bound.
             text_bytes: root.map_or(message.len(), size::of_message) as u64,
-            labels_place: root.and_then(LabelsPlace::of),
+            labels_place: root.and_then(LabelsInsertionPoint::of),
         }
     }
 
-    fn by_rules(self, json: Option<&Json>) -> Examined {
+    fn by_rules(self, json: Option<&Json>) -> FilterOutcome {
         let rules = self.plans().flat_map(|plan| &plan.results);
         let mut searches: Vec<RuleSearch<'p>> = rules.map(RuleSearch::new).collect();
         let (delivery, text_bytes) = match json {
-            Some(json) => judge(json, &mut searches).unwrap_or_else(|rule| {
+            Some(json) => evaluate(json, &mut searches).unwrap_or_else(|rule| {
                 let reason = rule
                     .on_deny
                     .as_deref()
@@ -130,8 +130,8 @@ impl<'p> Inspection<'p> {
         };
         let finds = searches.iter().filter(|search| search.count > 0);
         let unchanged = json.filter(|_| delivery == Delivery::Unchanged);
-        Examined {
-            labels_place: unchanged.and_then(|json| LabelsPlace::of(json.root())),
+        FilterOutcome {
+            labels_place: unchanged.and_then(|json| LabelsInsertionPoint::of(json.root())),
             delivery,
             finds: finds
                 .map(|search| (search.rule.name.clone(), search.count))
@@ -142,7 +142,7 @@ impl<'p> Inspection<'p> {
 }
 
 /// Applies the rules. Returns the delivery and its size, or the rule that blocks the message.
-fn judge<'p>(
+fn evaluate<'p>(
     json: &Json,
     searches: &mut [RuleSearch<'p>],
 ) -> Result<(Delivery, usize), &'p ResultRule> {

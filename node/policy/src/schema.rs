@@ -32,14 +32,14 @@ pub struct Schema {
     nodes: Vec<Vec<(&'static str, KeywordCheck)>>,
     patterns: Vec<SchemaPattern>,
     /// The first parts that are not checked, and how many there are.
-    unchecked: (Vec<Unusable>, usize),
+    unchecked: (Vec<UnusableSchemaPart>, usize),
     /// Scratch buffers for unescaping strings.
     scratch: Pool<String>,
 }
 
 impl Schema {
     /// The first few parts that are not checked, and the number of all of them.
-    pub fn unchecked(&self) -> (&[Unusable], usize) {
+    pub fn unchecked(&self) -> (&[UnusableSchemaPart], usize) {
         (&self.unchecked.0, self.unchecked.1)
     }
 }
@@ -47,7 +47,7 @@ impl Schema {
 /// Why a schema, or a part of one, cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{keyword}` at `#{place}` {why}")]
-pub struct Unusable {
+pub struct UnusableSchemaPart {
     /// The keyword, safe to show.
     pub keyword: String,
     /// A JSON pointer into the schema, safe to show.
@@ -58,7 +58,7 @@ pub struct Unusable {
 
 /// Why arguments do not pass a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Misfit {
+pub struct SchemaViolation {
     /// The keyword that failed.
     pub keyword: &'static str,
     /// Whether servers could disagree about the arguments' validity.

@@ -10,7 +10,7 @@ use core::ops::ControlFlow;
 
 use crate::compile::{LimitRow, Plan, Policy, RulePlan, RuleRow};
 use crate::counters::Counters;
-use crate::decide::{PathEnd, Truth, charge, deferred, for_each, judge, stranger, unfit};
+use crate::decide::{PathEnd, Truth, charge, deferred, evaluate, for_each, stranger, unfit};
 use crate::explain::{Explanation, LimitCause};
 use crate::json::{Kind, Value};
 use crate::model::{Condition, DefaultAction, Predicate};
@@ -103,7 +103,7 @@ pub struct TracedCondition<'p, 'd> {
     /// Why the condition is indeterminate, if it is.
     pub why: Option<IndeterminateReason>,
     /// For a path with `[*]`.
-    pub elements: Option<ElementReadings>,
+    pub elements: Option<PathExpansions>,
     /// Whether the decision names this condition.
     pub decides: bool,
 }
@@ -124,7 +124,7 @@ pub enum TracedValue<'d> {
 
 /// How many values a path with `[*]` expands to, and which one decides.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ElementReadings {
+pub struct PathExpansions {
     pub count: usize,
     /// The path of the deciding element, with its indexes; `None` if no single element decides.
     pub deciding: Option<String>,
@@ -405,7 +405,7 @@ fn plain<'p, 'd>(step: TraceStep, denies: bool, decides: bool) -> TracedStep<'p,
 
 /// One expansion of a path: its index, its value and the test's result.
 #[derive(Clone, Copy)]
-struct PathReading<'d> {
+struct PathExpansion<'d> {
     number: usize,
     seen: TracedValue<'d>,
     truth: Truth,
@@ -423,15 +423,15 @@ fn look<'p, 'd>(
         look_at_all(condition, over, arguments)
     } else {
         let found = read(arguments, steps);
-        let reading = PathReading {
+        let reading = PathExpansion {
             number: 0,
             seen: found.into(),
-            truth: judge(&condition.test, found),
+            truth: evaluate(&condition.test, found),
         };
         (reading, None)
     };
     let why = (reading.truth == Truth::Indeterminate).then(|| match reading.seen {
-        TracedValue::Value(value) => why_not_judged(&condition.test, value),
+        TracedValue::Value(value) => why_not_evaluated(&condition.test, value),
         TracedValue::Absent
         | TracedValue::Indeterminate
         | TracedValue::NoElements
@@ -470,7 +470,7 @@ fn look_at_all<'d>(
     condition: &Condition,
     over: Over,
     arguments: Option<Value<'d>>,
-) -> (PathReading<'d>, Option<ElementReadings>) {
+) -> (PathExpansion<'d>, Option<PathExpansions>) {
     let steps = &condition.path.steps;
     let mut count = 0;
     let mut first = None;
@@ -480,9 +480,9 @@ fn look_at_all<'d>(
     let all = for_each(root(arguments), steps, &mut |end| {
         let (seen, truth) = match end {
             PathEnd::NoElements => (TracedValue::NoElements, Truth::False),
-            PathEnd::At(found) => (found.into(), judge(&condition.test, found)),
+            PathEnd::At(found) => (found.into(), evaluate(&condition.test, found)),
         };
-        let reading = PathReading {
+        let reading = PathExpansion {
             number: count,
             seen,
             truth,
@@ -504,12 +504,12 @@ fn look_at_all<'d>(
         Over::All => first_not_true,
         Over::Any => first_true.or(first_doubtful),
     };
-    let together = PathReading {
+    let together = PathExpansion {
         number: 0,
         seen: TracedValue::NoElements,
         truth: Truth::False,
     };
-    let elements = ElementReadings {
+    let elements = PathExpansions {
         count,
         deciding: deciding.map(|reading| {
             let mut place = "args".to_owned();
@@ -589,9 +589,9 @@ fn push_step(place: &mut String, step: &path::PathStep) {
 }
 
 /// Explains why a test was indeterminate for a value.
-fn why_not_judged(test: &Predicate, value: Value<'_>) -> IndeterminateReason {
+fn why_not_evaluated(test: &Predicate, value: Value<'_>) -> IndeterminateReason {
     match test {
-        Predicate::Not(test) => why_not_judged(test, value),
+        Predicate::Not(test) => why_not_evaluated(test, value),
         Predicate::Equals(constant) if constant.kind() == value.kind() => {
             IndeterminateReason::AmbiguousNumber
         }

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::model::Ask;
-use crate::schema::{Misfit, Schema};
+use crate::schema::{Schema, SchemaViolation};
 
 /// The policy's decision on one call.
 #[derive(Debug)]
@@ -78,7 +78,7 @@ pub enum Cause {
         /// Row of [`crate::Policy::rules`].
         rule: u32,
         /// `None` if there is no schema to validate against.
-        misfit: Option<Misfit>,
+        misfit: Option<SchemaViolation>,
     },
     /// A rule of the policy.
     Rule {

@@ -2,7 +2,9 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use tollbook_policy::json::{InstructionSet, Json, Kind, ProfileLimits, Spare, Value, parse, read};
+use tollbook_policy::json::{
+    InstructionSet, Json, Kind, ProfileLimits, TapeBuffers, Value, parse, read,
+};
 
 /// Everything that a reader of the document can see.
 fn seen(json: &Json) -> Vec<(Kind, std::ops::Range<usize>, usize, Option<String>)> {
@@ -24,7 +26,7 @@ fn seen(json: &Json) -> Vec<(Kind, std::ops::Range<usize>, usize, Option<String>
 }
 
 fn fast(text: &str, limits: &ProfileLimits) -> Option<Json> {
-    read(text.to_owned(), limits, &mut Spare::default()).ok()
+    read(text.to_owned(), limits, &mut TapeBuffers::default()).ok()
 }
 
 /// Asserts that the scalar parser and each instruction set agree. Returns whether they accept.
@@ -32,7 +34,7 @@ fn agree(text: &str, limits: &ProfileLimits) -> bool {
     let slow = parse(text.to_owned(), limits).ok();
     let expected = slow.as_ref().map(seen);
     for set in InstructionSet::available() {
-        let fast = set.read(text.to_owned().into(), limits, &mut Spare::default());
+        let fast = set.read(text.to_owned().into(), limits, &mut TapeBuffers::default());
         assert_eq!(fast.as_ref().ok().map(seen), expected, "{set:?} {text:?}");
     }
     tollbook_fuzz::skims_alike(text);
@@ -137,7 +139,7 @@ proptest! {
 
     #[test]
     fn memory_of_earlier_documents_changes_nothing(texts in vec(document(), 2..5)) {
-        let mut spare = Spare::default();
+        let mut spare = TapeBuffers::default();
         for text in texts {
             let used = read(text.clone(), &ProfileLimits::CALL, &mut spare);
             let fresh = fast(&text, &ProfileLimits::CALL);
@@ -199,7 +201,7 @@ const PIECES: [(&str, bool, bool); 30] = [
 ];
 
 #[test]
-fn each_part_of_a_string_is_judged_alike_at_every_place_of_a_block() {
+fn parsers_agree_on_each_string_fragment_at_every_block_offset() {
     // Blocks start at the quote, and again at the first byte that is not plain.
     for (first, at) in ["", "é"]
         .iter()
@@ -219,7 +221,7 @@ fn each_part_of_a_string_is_judged_alike_at_every_place_of_a_block() {
 }
 
 #[test]
-fn every_character_is_judged_alike_bare_and_after_a_backslash() {
+fn parsers_agree_on_every_character_bare_and_after_a_backslash() {
     for (own, at) in ('\0'..='\u{ff}').flat_map(|c| [0, 31, 32, 61, 62, 63].map(|at| (c, at))) {
         for (first, slash) in [("", ""), ("é", ""), ("", "\\"), ("é", "\\")] {
             let (before, after) = ("x".repeat(at), "y".repeat(70));

@@ -35,11 +35,11 @@ fn engines() -> [PatternLimits; 3] {
 }
 
 #[test]
-fn every_verdict_is_gos() {
+fn every_result_matches_go() {
     for limits in engines() {
         let mut compiled = HashMap::new();
         let mut wrong = Vec::new();
-        let mut verdicts = HashMap::new();
+        let mut decisions = HashMap::new();
         // Split only at line feeds, since rows contain other line separators.
         for row in VECTORS.split('\n').filter(|row| !row.is_empty()) {
             let vector: serde_json::Value = serde_json::from_str(row).unwrap();
@@ -56,12 +56,12 @@ fn every_verdict_is_gos() {
             if verdict != result {
                 wrong.push(format!("{row}: {verdict}"));
             }
-            *verdicts.entry(verdict).or_insert(0) += 1;
+            *decisions.entry(verdict).or_insert(0) += 1;
         }
         assert!(wrong.is_empty(), "{} wrong: {wrong:#?}", wrong.len());
         let accepted = compiled.values().filter(|regex| regex.is_ok()).count();
         let refused = compiled.len() - accepted;
-        let [matches, no, invalid] = ["match", "no", "invalid"].map(|verdict| verdicts[verdict]);
+        let [matches, no, invalid] = ["match", "no", "invalid"].map(|verdict| decisions[verdict]);
         println!(
             "{} verdicts, 0 differences: {matches} match, {no} do not, {invalid} have no pattern; \
              {accepted} patterns accepted, {refused} refused",
@@ -103,13 +103,13 @@ fn re2_finds_what_we_find() {
                         continue;
                     }
                     let what = format!("{pattern:?} in {text:?}");
-                    let verdicts = [&anchored, &searched].map(|regex| {
+                    let decisions = [&anchored, &searched].map(|regex| {
                         let regex = regex
                             .as_ref()
                             .unwrap_or_else(|kind| panic!("{what}: {kind}"));
                         found(regex, text)
                     });
-                    assert_eq!(verdicts, [results[0] != "-", results[1] != "-"], "{what}");
+                    assert_eq!(decisions, [results[0] != "-", results[1] != "-"], "{what}");
                 }
             }
         }
@@ -125,7 +125,7 @@ fn random_patterns_mean_what_go_makes_of_them() {
     // Extra rows that are not checked in: see `tests/go/README.md`.
     let more = std::env::var_os("GO_ROWS").map(|path| std::fs::read_to_string(path).unwrap());
     let mut compiler = Compiler::new(PatternLimits::default());
-    let (mut accepted, mut refused, mut ours_alone, mut verdicts) = (0, 0, 0, 0);
+    let (mut accepted, mut refused, mut ours_alone, mut decisions) = (0, 0, 0, 0);
     let mut wrong = Vec::new();
     for row in RANDOM
         .lines()
@@ -156,7 +156,7 @@ fn random_patterns_mean_what_go_makes_of_them() {
         for (key, verdict) in [("match", true), ("no", false)] {
             for text in row[key].as_array().into_iter().flatten() {
                 let text = text.as_str().unwrap();
-                verdicts += 1;
+                decisions += 1;
                 if regexes.iter().any(|regex| found(regex, text) != verdict) {
                     wrong.push(format!("{pattern:?} in {text:?}: not {verdict}"));
                 }
@@ -164,7 +164,7 @@ fn random_patterns_mean_what_go_makes_of_them() {
         }
     }
     println!(
-        "{verdicts} verdicts, {} differences; {accepted} patterns accepted, {refused} refused, \
+        "{decisions} verdicts, {} differences; {accepted} patterns accepted, {refused} refused, \
          {ours_alone} refused by limits of ours alone",
         wrong.len()
     );
@@ -187,7 +187,7 @@ fn is_of_ours(kind: Kind) -> bool {
 }
 
 #[test]
-fn a_refusal_says_where_and_why() {
+fn an_error_has_its_position_and_kind() {
     let cases = [
         (r"a(?P<b-c>d)", 1, Kind::CaptureName),
         (r"a(?<>d)", 1, Kind::CaptureName),
@@ -222,14 +222,14 @@ fn a_refusal_says_where_and_why() {
 }
 
 #[test]
-fn a_refusal_reads_well() {
+fn an_error_message_is_readable() {
     let error = GoRegex::new("ab**", &PatternLimits::default()).unwrap_err();
     let text = "byte 2 of the pattern: a repetition of a repetition; put the inner one in `(?:…)`";
     assert_eq!(error.to_string(), text);
 }
 
 #[test]
-fn counts_multiply_as_gos_do() {
+fn nested_repeat_counts_multiply_as_in_go() {
     for accepted in [
         r"a{1000}",
         r"(?:a{10}){100}",
@@ -320,7 +320,7 @@ fn hostile_patterns_are_refused_for_their_size() {
 }
 
 #[test]
-fn patterns_that_explode_as_tables_do_without() {
+fn patterns_too_large_for_a_dfa_still_match() {
     for (pattern, text) in [
         (r"[01]*1[01]{41}x", "0110".repeat(200) + "x"),
         (r"^.{1,1000}$", "é".repeat(999)),
@@ -373,7 +373,7 @@ fn a_search_without_a_table_ends_after_so_many_steps() {
 }
 
 #[test]
-fn what_was_searched_before_decides_no_answer() {
+fn earlier_searches_do_not_affect_results() {
     let limits = PatternLimits {
         dfa_bytes_max: 0,
         cache_bytes_max: 96 << 10,
@@ -408,7 +408,7 @@ fn what_was_searched_before_decides_no_answer() {
 /// The lazy DFA's cache counts a list that a wide alternation grows, and panics if it is reset with
 /// less capacity than that. Found by fuzzing.
 #[test]
-fn wide_choices_leave_room_in_no_cache_and_no_panic() {
+fn wide_alternations_do_not_panic_with_a_small_cache() {
     let patterns = [
         "|".repeat(41),
         "|".repeat(4_000),
@@ -440,7 +440,7 @@ fn wide_choices_leave_room_in_no_cache_and_no_panic() {
 }
 
 #[test]
-fn what_hostile_patterns_make_is_counted_though_it_is_not_kept() {
+fn discarded_automata_count_towards_the_compile_cost() {
     for pattern in [
         r"[01]*1[01]{41}x",
         r"(a|b)*a(a|b){16}",
@@ -491,7 +491,7 @@ fn a_text_that_fills_the_cache_spoils_no_later_search() {
 }
 
 #[test]
-fn long_texts_get_the_verdict_of_short_ones() {
+fn long_texts_give_the_same_result_as_short_ones() {
     let mut count = 0;
     for row in VECTORS.split('\n').filter(|row| !row.is_empty()).step_by(7) {
         let vector: serde_json::Value = serde_json::from_str(row).unwrap();

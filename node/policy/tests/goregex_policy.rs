@@ -76,7 +76,7 @@ fn many(pattern: &str) -> String {
 }
 
 #[test]
-fn patterns_that_make_much_are_refused_though_they_keep_little() {
+fn patterns_that_are_expensive_to_compile_are_rejected() {
     for pattern in [
         "[01]*1[01]{41}x%",
         "(a|b)*a(a|b){16}%",

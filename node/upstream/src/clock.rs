@@ -111,13 +111,13 @@ const FOLLOWED_US: u64 = 90 * 86_400_000_000;
 /// 2099 would freeze every window and expire every grant permanently. After a jump it continues by
 /// elapsed time and reports the jump, until the new time has been stable for a while.
 #[derive(Debug)]
-pub struct Stamps {
+pub struct Timestamper {
     clock: Clock,
-    state: Mutex<Followed>,
+    state: Mutex<TimestamperState>,
 }
 
 #[derive(Debug)]
-struct Followed {
+struct TimestamperState {
     /// The newest stamp, and when it was made.
     last: (Micros, Moment),
     jump: Option<Jump>,
@@ -133,13 +133,13 @@ struct Jump {
     followed: bool,
 }
 
-impl Stamps {
+impl Timestamper {
     /// Starts at the current wall time.
     pub fn new(clock: Clock) -> Self {
         let last = (clock.wall(), clock.moment());
         Self {
             clock,
-            state: Mutex::new(Followed { last, jump: None }),
+            state: Mutex::new(TimestamperState { last, jump: None }),
         }
     }
 
@@ -156,7 +156,7 @@ impl Stamps {
     }
 
     /// Accepts the new time once it has been stable for a while. If this returns true, stamps use
-    /// the new time, and calls wait for [`Stamps::settled`].
+    /// the new time, and calls wait for [`Timestamper::settled`].
     pub fn follow(&self) -> bool {
         let mut state = self.stamped();
         let (wall, moment) = (self.clock.wall(), self.clock.moment());
@@ -181,7 +181,7 @@ impl Stamps {
     }
 
     /// Locks the state, and updates it with a stamp for the current time.
-    fn stamped(&self) -> MutexGuard<'_, Followed> {
+    fn stamped(&self) -> MutexGuard<'_, TimestamperState> {
         let mut state = self.state.lock();
         let (wall, moment) = (self.clock.wall(), self.clock.moment());
         let after = |(time, at): (Micros, Moment)| time.0.saturating_add(moment.micros_since(at));
@@ -228,13 +228,13 @@ mod tests {
     const HOUR_US: u64 = 3_600_000_000;
 
     /// Returns an adjustable offset from the system clock, and stamps that use it.
-    fn movable() -> (&'static AtomicU64, Stamps) {
+    fn movable() -> (&'static AtomicU64, Timestamper) {
         let moved: &'static AtomicU64 = Box::leak(Box::new(AtomicU64::new(HOUR_US)));
-        (moved, Stamps::new(Clock::default().moved_by(moved)))
+        (moved, Timestamper::new(Clock::default().moved_by(moved)))
     }
 
     /// Acts as if the jump had been detected `time` earlier.
-    fn pass(stamps: &Stamps, time: Duration) {
+    fn pass(stamps: &Timestamper, time: Duration) {
         let mut state = stamps.state.lock();
         if let Some(jump) = &mut state.jump {
             jump.since = Moment(jump.since.0.saturating_sub(time));
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_is_left_until_it_has_passed() {
+    fn the_time_left_is_zero_after_a_deadline() {
         let now = Clock::default().moment();
         let deadline = now.after(Duration::from_secs(3));
         assert_eq!(deadline.left(now), Duration::from_secs(3));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_time_is_followed_once_it_has_stood() {
+    fn a_new_time_is_accepted_once_it_is_stable() {
         for to in [HOUR_US + 90_000_000, HOUR_US - 90_000_000] {
             let (moved, stamps) = movable();
             let before = stamps.stamp();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_comes_back_was_never_followed() {
+    fn a_jump_that_is_reverted_is_never_accepted() {
         let (moved, stamps) = movable();
         let before = stamps.stamp();
         moved.store(2 * HOUR_US, Ordering::Relaxed);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_runs_about_is_not_followed() {
+    fn an_unstable_clock_is_not_accepted() {
         let (moved, stamps) = movable();
         for hours in 2..9 {
             moved.store(hours * HOUR_US, Ordering::Relaxed);
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_months_off_needs_a_persons_word() {
+    fn a_jump_of_months_is_not_accepted_automatically() {
         let (moved, stamps) = movable();
         moved.store(FOLLOWED_US + 2 * HOUR_US, Ordering::Relaxed);
         assert!(stamps.has_jumped());

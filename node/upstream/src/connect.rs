@@ -16,7 +16,7 @@ use tokio_rustls::client::TlsStream;
 use url::Host;
 use zeroize::Zeroizing;
 
-use super::send_guard::{Gated, SendGuard};
+use super::send_guard::{GuardedSocket, SendGuard};
 use super::target::Origin;
 use super::{ConnectFailure, ProxyCredentials, within};
 use crate::clock::{Clock, Moment};
@@ -40,8 +40,8 @@ pub struct ConnectRules {
 
 /// A plain or TLS connection to a server.
 pub(super) enum UpstreamSocket {
-    Plain(Gated),
-    Tls(Box<TlsStream<Gated>>),
+    Plain(GuardedSocket),
+    Tls(Box<TlsStream<GuardedSocket>>),
 }
 
 /// Connects by `deadline`.
@@ -49,7 +49,7 @@ pub(super) async fn connect(
     origin: &Origin,
     config: &Arc<ClientConfig>,
     ways: &ConnectRules,
-    gate: Arc<SendGuard>,
+    gateway: Arc<SendGuard>,
     clock: Clock,
     deadline: Moment,
 ) -> Result<UpstreamSocket, Late<ConnectFailure>> {
@@ -68,7 +68,7 @@ pub(super) async fn connect(
         socket
             .set_nodelay(true)
             .map_err(ConnectFailure::Unreachable)?;
-        let gated = Gated::new(socket, gate, origin.tls);
+        let gated = GuardedSocket::new(socket, gateway, origin.tls);
         if !origin.tls {
             return Ok(UpstreamSocket::Plain(gated));
         }
@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_from_outside_must_be_public_or_in_a_named_network() {
+    fn an_untrusted_address_must_be_public_or_in_a_named_network() {
         let target = crate::Target::parse("https://issuer.example/").unwrap();
         let none = target.public_or_within(Vec::new());
         let named = target.public_or_within(vec!["10.0.0.0/8".parse().unwrap()]);
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_held_to_networks_is_nowhere_else() {
+    fn a_server_restricted_to_networks_is_rejected_elsewhere() {
         let networks = ["10.0.0.0/8", "2001:db8::/32"].map(|text| text.parse().expect(text));
         for (text, allowed) in [
             ("10.1.2.3", true),

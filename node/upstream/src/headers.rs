@@ -56,7 +56,7 @@ pub struct Repeated {
 
 /// The response formats that a client accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Forms {
+pub enum AcceptedFormats {
     /// Either, as every client should.
     Both,
     /// `text/event-stream` only.
@@ -65,7 +65,7 @@ pub enum Forms {
     Json,
 }
 
-impl Forms {
+impl AcceptedFormats {
     /// Reads the `Accept` headers of a request. If they name neither format, both are accepted.
     pub fn taken(headers: &HeaderMap) -> Self {
         let (mut json, mut events) = (false, false);
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_that_a_definition_names_pass_unless_they_are_the_gates() {
+    fn configured_headers_are_forwarded_unless_they_are_reserved() {
         let inbound = map("
             Accept: a/b
             Accept: c/d
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_trace_parents_none_passes_and_of_two_agents_one() {
+    fn a_repeated_traceparent_is_dropped_and_the_first_user_agent_is_used() {
         let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let inbound = map(&format!(
             "traceparent: {parent}\ntraceparent: {parent}\ntracestate: k=v\n\
@@ -384,22 +384,31 @@ mod tests {
     }
 
     #[test]
-    fn a_client_takes_what_it_names_and_else_both_forms() {
+    fn accept_selects_the_response_formats_and_defaults_to_both() {
         for (accept, forms) in [
-            ("accept: application/json, text/event-stream", Forms::Both),
+            (
+                "accept: application/json, text/event-stream",
+                AcceptedFormats::Both,
+            ),
             (
                 "accept: application/json\naccept: text/event-stream",
-                Forms::Both,
+                AcceptedFormats::Both,
             ),
-            ("accept: */*", Forms::Both),
-            ("accept: application/json, */*;q=0.5", Forms::Both),
-            ("accept: text/html", Forms::Both),
-            ("", Forms::Both),
-            ("accept: Application/JSON; charset=utf-8", Forms::Json),
-            ("accept: application/*, text/event-stream;q=0", Forms::Json),
-            ("accept: text/event-stream", Forms::Events),
+            ("accept: */*", AcceptedFormats::Both),
+            ("accept: application/json, */*;q=0.5", AcceptedFormats::Both),
+            ("accept: text/html", AcceptedFormats::Both),
+            ("", AcceptedFormats::Both),
+            (
+                "accept: Application/JSON; charset=utf-8",
+                AcceptedFormats::Json,
+            ),
+            (
+                "accept: application/*, text/event-stream;q=0",
+                AcceptedFormats::Json,
+            ),
+            ("accept: text/event-stream", AcceptedFormats::Events),
         ] {
-            assert_eq!(Forms::taken(&map(accept)), forms, "{accept}");
+            assert_eq!(AcceptedFormats::taken(&map(accept)), forms, "{accept}");
         }
     }
 

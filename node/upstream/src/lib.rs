@@ -4,7 +4,8 @@
 //!
 //! Delivery guarantees:
 //! - [`NotSent`]: no byte of the request was given to the kernel, and none will be.
-//! - [`SentRequest`], and any [`Broken`] after it: the request may have run, whatever came back.
+//! - [`SentRequest`], and any [`ResponseReadError`] after it: the request may have run, whatever
+//!   came back.
 //!
 //! hyper alone cannot tell these apart, because it buffers a request and a later error may mean
 //! either. A guard around each socket (`send_guard.rs`) sees the actual writes, and allows the
@@ -45,7 +46,7 @@ pub use tls::{ServerTrust, trust};
 
 use self::secret::SecretError;
 use crate::clock::{Clock, Moment};
-pub use crate::stdio::ProgramFailure;
+pub use crate::stdio::StdioFailure;
 
 /// Why a request was not sent. Whatever the variant, no byte of it was.
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +83,7 @@ pub enum NotSent {
     },
     /// The stdio server cannot accept a message.
     #[error("the stdio server cannot accept messages")]
-    Program(#[source] ProgramFailure),
+    Stdio(#[source] StdioFailure),
     /// An HTTP error that the gateway returns on behalf of a server that does not speak HTTP.
     #[error("the gateway responded on behalf of the server: {text}")]
     Refused {
@@ -174,7 +175,7 @@ pub enum ConnectFailure {
 
 /// Why a sent request has no complete response. The request may have run.
 #[derive(Debug, thiserror::Error)]
-pub enum Broken {
+pub enum ResponseReadError {
     /// The connection ended before the response did.
     #[error("the server closed the connection before its response was complete")]
     Closed(#[source] hyper::Error),
@@ -206,7 +207,7 @@ pub enum Broken {
     Upgraded,
 }
 
-impl From<hyper::Error> for Broken {
+impl From<hyper::Error> for ResponseReadError {
     fn from(error: hyper::Error) -> Self {
         if error.is_parse() || error.is_parse_too_large() {
             Self::Malformed(error)

@@ -39,7 +39,7 @@ pub use self::reply::ReplyBody;
 use super::connect::{ConnectRules, Late, UpstreamSocket, connect};
 use super::send_guard::{SendGuard, Shut};
 use super::target::{Origin, Target};
-use super::{Broken, ConnectFailure, NotSent, within};
+use super::{ConnectFailure, NotSent, ResponseReadError, within};
 use crate::clock::{Clock, Moment};
 
 /// The most connections to try for one request. Only the first may be a reused one.
@@ -101,11 +101,11 @@ struct PoolShared {
     tls: Arc<ClientConfig>,
     tasks: TaskTracker,
     clock: Clock,
-    lanes: Mutex<Lanes>,
+    lanes: Mutex<OriginPools>,
 }
 
 #[derive(Debug)]
-enum Lanes {
+enum OriginPools {
     Open(HashMap<Origin, Arc<OriginPool>>),
     Closed,
 }
@@ -114,7 +114,7 @@ enum Lanes {
 #[derive(Debug)]
 struct Connection {
     sender: SendRequest<Full<Bytes>>,
-    gate: Arc<SendGuard>,
+    gateway: Arc<SendGuard>,
     /// The runtime that drives its socket.
     runtime: runtime::Id,
     /// The number of consecutive requests from other runtimes.
@@ -153,7 +153,7 @@ impl Pool {
         tasks: TaskTracker,
         clock: Clock,
     ) -> Self {
-        let lanes = Mutex::new(Lanes::Open(HashMap::new()));
+        let lanes = Mutex::new(OriginPools::Open(HashMap::new()));
         Self {
             shared: Arc::new(PoolShared {
                 limits,
@@ -244,8 +244,8 @@ impl Pool {
     /// Closes idle connections and opens no new ones. In-flight requests continue, and their
     /// connections close afterwards.
     pub fn close(&self) {
-        let lanes = mem::replace(&mut *self.shared.lanes(), Lanes::Closed);
-        if let Lanes::Open(lanes) = lanes {
+        let lanes = mem::replace(&mut *self.shared.lanes(), OriginPools::Closed);
+        if let OriginPools::Open(lanes) = lanes {
             for lane in lanes.values() {
                 lane.permits.close();
                 lane.idle().clear();
@@ -255,13 +255,13 @@ impl Pool {
 }
 
 impl PoolShared {
-    fn lanes(&self) -> MutexGuard<'_, Lanes> {
+    fn lanes(&self) -> MutexGuard<'_, OriginPools> {
         self.lanes.lock()
     }
 
     fn lane(&self, origin: &Origin) -> Result<Arc<OriginPool>, NotSent> {
         let mut lanes = self.lanes();
-        let Lanes::Open(lanes) = &mut *lanes else {
+        let OriginPools::Open(lanes) = &mut *lanes else {
             return Err(NotSent::Closed);
         };
         if let Some(lane) = lanes.get(origin) {
@@ -289,12 +289,12 @@ impl PoolShared {
     ) -> Result<Connection, NotSent> {
         lane.check_health(self.limits.connect)?;
         let deadline = admit.min(self.clock.moment().after(self.limits.connect));
-        let gate = SendGuard::new(self.clock);
+        let gateway = SendGuard::new(self.clock);
         let wire = connect(
             target.origin(),
             &self.tls,
             &self.limits.ways,
-            Arc::clone(&gate),
+            Arc::clone(&gateway),
             self.clock,
             deadline,
         );
@@ -313,7 +313,7 @@ impl PoolShared {
         match sender {
             Ok(sender) => Ok(Connection {
                 sender,
-                gate,
+                gateway,
                 runtime: Handle::current().id(),
                 foreign_uses: 0,
             }),
@@ -366,7 +366,7 @@ impl Lease {
         if keep.is_zero() || is_closed || connection.foreign_uses >= FOREIGN_USES_MAX {
             return;
         }
-        connection.gate.disarm();
+        connection.gateway.disarm();
         let until = lane.clock.moment().after(keep);
         lane.idle().push(Idle { connection, until });
         // If the pool was closed meanwhile, this connection would otherwise be left behind.
@@ -391,7 +391,7 @@ async fn offer(
     clock: Clock,
     admit: Moment,
 ) -> Offered {
-    lease.connection.gate.arm(admit);
+    lease.connection.gateway.arm(admit);
     let mut exchange: PendingResponse = Box::pin(lease.connection.sender.try_send_request(request));
     let mut answer = None;
     let decided = poll_fn(|cx| {
@@ -406,10 +406,10 @@ async fn offer(
         if let Poll::Ready(Err(_ended)) = lease.connection.sender.poll_ready(cx) {
             return Poll::Ready(());
         }
-        lease.connection.gate.poll_decided(cx)
+        lease.connection.gateway.poll_decided(cx)
     });
     let late = within(clock, admit, decided).await.is_err();
-    if poll_fn(|cx| lease.connection.gate.poll_shut(cx)).await == Shut::Sent {
+    if poll_fn(|cx| lease.connection.gateway.poll_shut(cx)).await == Shut::Sent {
         let answer = match answer {
             Some(result) => Arrival::Here(result.map_err(TrySendError::into_error)),
             None => Arrival::Awaited(exchange),
@@ -455,7 +455,10 @@ fn writable(target: &Target, outgoing: Outgoing) -> Request<Full<Bytes>> {
 
 impl SentRequest {
     /// Waits for the response headers until `deadline`, after which the connection is dropped.
-    pub async fn response(self, deadline: Moment) -> Result<Response<ReplyBody>, Broken> {
+    pub async fn response(
+        self,
+        deadline: Moment,
+    ) -> Result<Response<ReplyBody>, ResponseReadError> {
         let Self {
             answer,
             lease,
@@ -465,11 +468,11 @@ impl SentRequest {
             Arrival::Here(result) => result?,
             Arrival::Awaited(exchange) => match within(clock, deadline, exchange).await {
                 Ok(result) => result.map_err(TrySendError::into_error)?,
-                Err(_passed) => return Err(Broken::TimedOut),
+                Err(_passed) => return Err(ResponseReadError::TimedOut),
             },
         };
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return Err(Broken::Upgraded);
+            return Err(ResponseReadError::Upgraded);
         }
         let server_limit = server_idle_limit(response.headers());
         let response = response.map(|body| ReplyBody::new(body, lease, server_limit, clock));

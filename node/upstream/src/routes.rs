@@ -19,12 +19,14 @@ use crate::secret::{
     Template,
 };
 use crate::stdio::{
-    self, Backend, Children, Events, Handled, MayAsk, Means, ProcessOwner, Program, ProgramError,
+    self, Backend, Children, Events, Handled, ProcessOwner, ServerRequestFilter, StdioError,
+    StdioServer, UpstreamResources,
 };
-use crate::stdio::{ProgramFailure, ProgramMode, Programs};
+use crate::stdio::{StdioFailure, StdioMode, StdioSettings};
 use crate::tls::{ClientIdentity, PrivateCa, TlsFileFault};
 use crate::{
-    Broken, ConnectFailure, NotSent, Outgoing, Pool, ReplyBody, SentRequest, Target, TargetError,
+    ConnectFailure, NotSent, Outgoing, Pool, ReplyBody, ResponseReadError, SentRequest, Target,
+    TargetError,
 };
 
 /// How a server is reached.
@@ -39,18 +41,18 @@ pub enum Route {
     /// Over an HTTP+SSE stream that this node holds open.
     Events(Events),
     /// As a stdio server on this node.
-    Program(Program),
+    Stdio(StdioServer),
 }
 
 /// A request whose first byte has been sent, over any transport.
 #[derive(Debug)]
-pub enum OnItsWay {
+pub enum InFlightRequest {
     /// The gateway has responded on behalf of the server.
     Answered(Response<ReplyBody>),
     /// Sent to an HTTP server. The mask removes the request's credentials from the response.
     Connection(SentRequest, Option<Arc<SecretMask>>),
     /// Sent to a process or stream that this node holds.
-    Program(stdio::SentMessage),
+    Stdio(stdio::SentMessage),
 }
 
 /// Why a server's definition is unusable. This or another node validated it when it was stored.
@@ -82,7 +84,7 @@ pub enum RouteError {
     Network { found: String },
     /// The stdio server's definition is invalid.
     #[error("the stdio server's configuration is invalid")]
-    Program(#[source] ProgramError),
+    Stdio(#[source] StdioError),
     /// The URL is invalid.
     #[error("the server's URL is invalid")]
     Target(#[source] TargetError),
@@ -134,13 +136,13 @@ impl Route {
                     Transport::Streamable => Self::Http { target, fixed },
                 })
             }
-            Upstream::Program {
+            Upstream::Stdio {
                 command,
                 environment,
                 writes,
             } => {
-                let program = Program::new(command, environment, writes);
-                program.map(Self::Program).map_err(RouteError::Program)
+                let stdio = StdioServer::new(command, environment, writes);
+                stdio.map(Self::Stdio).map_err(RouteError::Stdio)
             }
         }
     }
@@ -150,7 +152,7 @@ impl Route {
         match self {
             Self::Http { target, .. } => target.redirected(location),
             Self::Events(events) => events.target.redirected(location),
-            Self::Program(_) => None,
+            Self::Stdio(_) => None,
         }
     }
 
@@ -158,7 +160,7 @@ impl Route {
     pub fn target(&self) -> Option<&Target> {
         match self {
             Self::Http { target, .. } | Self::Events(Events { target, .. }) => Some(target),
-            Self::Program(_) => None,
+            Self::Stdio(_) => None,
         }
     }
 
@@ -176,7 +178,7 @@ impl Route {
     pub fn sent_references(&self) -> impl Iterator<Item = &Reference> {
         let (fixed, environment) = match self {
             Self::Http { fixed, .. } | Self::Events(Events { fixed, .. }) => (&**fixed, &[][..]),
-            Self::Program(program) => (&[][..], program.environment()),
+            Self::Stdio(stdio) => (&[][..], stdio.environment()),
         };
         let values = fixed.iter().map(FixedHeader::value);
         let values = values.chain(environment.iter().map(|(_, value)| value));
@@ -196,7 +198,7 @@ impl Route {
     pub fn is_old(&self) -> bool {
         let (fixed, environment) = match self {
             Self::Http { fixed, .. } | Self::Events(Events { fixed, .. }) => (&**fixed, &[][..]),
-            Self::Program(program) => (&[][..], program.environment()),
+            Self::Stdio(stdio) => (&[][..], stdio.environment()),
         };
         self.target()
             .is_none_or(|target| target.references().is_empty())
@@ -208,7 +210,7 @@ impl Route {
     pub fn is_kept(&self) -> bool {
         match self {
             Self::Http { .. } => false,
-            Self::Events(_) | Self::Program(_) => true,
+            Self::Events(_) | Self::Stdio(_) => true,
         }
     }
 }
@@ -244,9 +246,12 @@ fn address(
     Ok((target.within(networks.collect::<Result<_, _>>()?), fixed))
 }
 
-impl OnItsWay {
+impl InFlightRequest {
     /// Waits for the response headers until `deadline`.
-    pub async fn response(self, deadline: Moment) -> Result<Response<ReplyBody>, Broken> {
+    pub async fn response(
+        self,
+        deadline: Moment,
+    ) -> Result<Response<ReplyBody>, ResponseReadError> {
         match self {
             Self::Answered(response) => Ok(response),
             Self::Connection(sent, mask) => {
@@ -256,7 +261,7 @@ impl OnItsWay {
                     Some(mask) => Ok(mask.response(response?)),
                 }
             }
-            Self::Program(sent) => sent.response(deadline).await,
+            Self::Stdio(sent) => sent.response(deadline).await,
         }
     }
 }
@@ -265,10 +270,10 @@ impl Servers {
     /// `line_bytes` is the size limit for a line from a stdio server. `private` is the data
     /// directory, which stdio servers must not read.
     pub fn new(
-        programs: Programs,
+        stdio: StdioSettings,
         line_bytes: usize,
         private: &Path,
-        means: Means,
+        means: UpstreamResources,
         broker: Arc<dyn Broker>,
     ) -> Self {
         Self {
@@ -276,7 +281,7 @@ impl Servers {
             known: Mutex::default(),
             secrets: means.secrets.clone(),
             pool: means.pool.clone(),
-            children: Children::new(programs, line_bytes, private, means),
+            children: Children::new(stdio, line_bytes, private, means),
         }
     }
 
@@ -299,11 +304,11 @@ impl Servers {
     pub async fn send(
         &self,
         route: &Route,
-        (holder, may_ask): (ProcessOwner, MayAsk),
+        (holder, may_ask): (ProcessOwner, ServerRequestFilter),
         mut outgoing: Outgoing,
         send_by: Moment,
         carried: &mut SentCredentials,
-    ) -> Result<OnItsWay, NotSent> {
+    ) -> Result<InFlightRequest, NotSent> {
         let kept = match route {
             Route::Http { target, fixed } => {
                 let secrets = (&self.secrets, &holder.grant);
@@ -317,10 +322,10 @@ impl Servers {
                 let mask = SecretMask::of(&used);
                 // Boxed, or every enclosing future would be larger by this one, and copy it.
                 let sent = Box::pin(self.pool.send(&target, outgoing, send_by)).await?;
-                return Ok(OnItsWay::Connection(sent, mask));
+                return Ok(InFlightRequest::Connection(sent, mask));
             }
             Route::Events(events) => Backend::Events(events),
-            Route::Program(program) => Backend::Program(program),
+            Route::Stdio(stdio) => Backend::Stdio(stdio),
         };
         let told = self
             .children
@@ -328,14 +333,18 @@ impl Servers {
         // Boxed, like all rare paths, so that it does not enlarge the future of every HTTP call.
         let told = Box::pin(told);
         Ok(match told.await? {
-            Handled::Answered(response) => OnItsWay::Answered(response),
-            Handled::Sent(sent) => OnItsWay::Program(sent),
+            Handled::Answered(response) => InFlightRequest::Answered(response),
+            Handled::Sent(sent) => InFlightRequest::Stdio(sent),
         })
     }
 
     /// Checks that all stored credentials for a grant's calls exist. Called before anything is
     /// recorded.
-    pub fn check_kept(&self, route: &Route, grant: &GrantId) -> Result<(), SecretError> {
+    pub fn check_stored_credentials(
+        &self,
+        route: &Route,
+        grant: &GrantId,
+    ) -> Result<(), SecretError> {
         if let Some(reference) = route.certificate() {
             self.secrets
                 .client_identity(grant, reference, &mut Vec::new())?;
@@ -346,7 +355,7 @@ impl Servers {
         kept.try_for_each(|reference| {
             let value = self.secrets.kept(grant, reference)?.value;
             match route {
-                Route::Program(_) => Ok(()),
+                Route::Stdio(_) => Ok(()),
                 Route::Http { .. } | Route::Events(_) => value.into_line(reference).map(drop),
             }
         })
@@ -361,9 +370,9 @@ impl Servers {
     /// Checks that this node has what the calls of all users need: the shared secrets, and for a
     /// stdio server the permission to run one. Blocks.
     pub fn check_shared(&self, route: &Route, grant: &GrantId) -> Result<(), NotSent> {
-        let is_stdio = matches!(route, Route::Program(_));
-        if is_stdio && self.mode() == ProgramMode::Off {
-            return Err(NotSent::Program(ProgramFailure::Off));
+        let is_stdio = matches!(route, Route::Stdio(_));
+        if is_stdio && self.mode() == StdioMode::Off {
+            return Err(NotSent::Stdio(StdioFailure::Off));
         }
         if let Some(reference) = route.certificate() {
             let identity = self
@@ -393,12 +402,12 @@ impl Servers {
     }
 
     /// Whether and how this node runs stdio servers.
-    pub fn mode(&self) -> ProgramMode {
+    pub fn mode(&self) -> StdioMode {
         self.children.mode()
     }
 
     /// Why a stdio server has just failed to start, or has ended, with its last lines on stderr.
-    pub async fn program_fault(&self, holder: ProcessOwner) -> Option<String> {
+    pub async fn stdio_fault(&self, holder: ProcessOwner) -> Option<String> {
         self.children.faults.take(holder).await
     }
 

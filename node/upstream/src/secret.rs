@@ -309,7 +309,7 @@ impl Secrets {
 
     /// Adds a credential store.
     #[must_use]
-    pub fn kept_by(self, keeper: Arc<dyn CredentialStore>) -> Self {
+    pub fn with_credential_store(self, keeper: Arc<dyn CredentialStore>) -> Self {
         let keeper = Some(keeper);
         Self { keeper, ..self }
     }

@@ -161,18 +161,18 @@ fn wake(watcher: &mut Option<Waker>) {
 
 /// A socket whose writes go through a `SendGuard`.
 #[derive(Debug)]
-pub(super) struct Gated {
+pub(super) struct GuardedSocket {
     socket: TcpStream,
-    gate: Arc<SendGuard>,
+    gateway: Arc<SendGuard>,
     /// Unread data is allowed before the first request, because TLS servers send session tickets.
     may_have_spoken: bool,
 }
 
-impl Gated {
-    pub(super) fn new(socket: TcpStream, gate: Arc<SendGuard>, tls: bool) -> Self {
+impl GuardedSocket {
+    pub(super) fn new(socket: TcpStream, gateway: Arc<SendGuard>, tls: bool) -> Self {
         Self {
             socket,
-            gate,
+            gateway,
             may_have_spoken: tls,
         }
     }
@@ -180,10 +180,10 @@ impl Gated {
     fn admit_write(&mut self) -> io::Result<()> {
         let Self {
             socket,
-            gate,
+            gateway,
             may_have_spoken,
         } = self;
-        gate.admit_write(|| is_standing(socket, std::mem::take(may_have_spoken)))
+        gateway.admit_write(|| is_standing(socket, std::mem::take(may_have_spoken)))
     }
 }
 
@@ -199,7 +199,7 @@ fn is_standing(socket: &TcpStream, may_have_spoken: bool) -> bool {
     }
 }
 
-impl AsyncRead for Gated {
+impl AsyncRead for GuardedSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -209,7 +209,7 @@ impl AsyncRead for Gated {
     }
 }
 
-impl AsyncWrite for Gated {
+impl AsyncWrite for GuardedSocket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -217,7 +217,7 @@ impl AsyncWrite for Gated {
     ) -> Poll<io::Result<usize>> {
         self.admit_write()?;
         let result = Pin::new(&mut self.socket).poll_write(cx, buf);
-        self.gate.note_write(&result);
+        self.gateway.note_write(&result);
         result
     }
 
@@ -228,7 +228,7 @@ impl AsyncWrite for Gated {
     ) -> Poll<io::Result<usize>> {
         self.admit_write()?;
         let result = Pin::new(&mut self.socket).poll_write_vectored(cx, bufs);
-        self.gate.note_write(&result);
+        self.gateway.note_write(&result);
         result
     }
 

@@ -27,16 +27,16 @@ use tollbook_state::command::{GrantId, ServerId};
 
 pub use self::child::SentMessage;
 pub(crate) use self::children::{Backend, Children, Handled};
-pub use self::children::{IDLE_CHECK_EVERY, Means};
+pub use self::children::{IDLE_CHECK_EVERY, UpstreamResources};
 pub use self::legacy_sse::Events;
-pub use self::sandbox::{Confine, ConfineError, check_landlock, confine};
-pub use self::settings::{ProgramMode, Programs};
+pub use self::sandbox::{SandboxError, SandboxSpec, check_landlock, sandbox};
+pub use self::settings::{StdioMode, StdioSettings};
 pub use self::transport::one_line;
 use crate::secret::{HeaderError, SecretError, Template};
 
 /// An administrator's definition of a stdio server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Program {
+pub struct StdioServer {
     /// The executable and its arguments. Never empty.
     command: Vec<String>,
     environment: Vec<(String, Template)>,
@@ -47,15 +47,15 @@ type Allows = dyn Fn(&str) -> bool + Send + Sync;
 
 /// Decides which requests a server may make of its client. The caller supplies the policy's rules.
 #[derive(Clone)]
-pub struct MayAsk(Option<Arc<Allows>>);
+pub struct ServerRequestFilter(Option<Arc<Allows>>);
 
-impl std::fmt::Debug for MayAsk {
+impl std::fmt::Debug for ServerRequestFilter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("MayAsk(..)")
     }
 }
 
-impl MayAsk {
+impl ServerRequestFilter {
     /// Decides by the request's method.
     pub fn by(allows: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(allows)))
@@ -82,7 +82,7 @@ pub struct ProcessOwner {
 
 /// Why a stdio server's definition is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProgramError {
+pub enum StdioError {
     /// A variable's reference to a credential is invalid.
     #[error("environment variable `{name}` cannot be used")]
     Credential { name: String, source: HeaderError },
@@ -102,7 +102,7 @@ pub enum ProgramError {
 
 /// Why a stdio server cannot accept a message.
 #[derive(Debug, thiserror::Error)]
-pub enum ProgramFailure {
+pub enum StdioFailure {
     /// A credential that the server needs is not available.
     #[error("a credential for the stdio server is missing")]
     Credential(#[source] SecretError),
@@ -131,7 +131,7 @@ pub enum ProgramFailure {
     Start(#[source] std::io::Error),
 }
 
-impl Program {
+impl StdioServer {
     /// The environment variables and the templates of their values.
     pub(crate) fn environment(&self) -> &[(String, Template)] {
         &self.environment
@@ -142,20 +142,20 @@ impl Program {
         command: &[String],
         environment: &[(String, String)],
         writes: &[String],
-    ) -> Result<Self, ProgramError> {
+    ) -> Result<Self, StdioError> {
         if command.first().is_none_or(String::is_empty) {
-            return Err(ProgramError::Nothing);
+            return Err(StdioError::Nothing);
         }
         if command.iter().chain(writes).any(|word| word.contains('\0')) {
-            return Err(ProgramError::Nul);
+            return Err(StdioError::Nul);
         }
         let variable = |(name, reference): &(String, String)| {
             let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
             if name.is_empty() || !name.bytes().all(plain) {
-                return Err(ProgramError::Variable { name: name.clone() });
+                return Err(StdioError::Variable { name: name.clone() });
             }
             let value = Template::parse(reference);
-            let value = value.map_err(|source| ProgramError::Credential {
+            let value = value.map_err(|source| StdioError::Credential {
                 name: name.clone(),
                 source,
             })?;
@@ -166,7 +166,7 @@ impl Program {
             if path.is_absolute() {
                 Ok(path)
             } else {
-                Err(ProgramError::Folder { path })
+                Err(StdioError::Folder { path })
             }
         };
         Ok(Self {

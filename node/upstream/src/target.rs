@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn other_urls_are_refused_by_name() {
+    fn each_kind_of_invalid_url_has_its_own_error() {
         use TargetError::{Character, Fragment, Port, Scheme, TooLong, Unreadable, UserInfo};
 
         let cases = [
@@ -542,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn another_path_is_of_the_same_server_or_none() {
+    fn a_relative_url_must_resolve_to_the_same_origin() {
         let target = Target::parse("http://a.example:8080/sse?k=1").expect("readable");
         for (reference, path) in [
             ("/messages?session=1", Some("/messages?session=1")),
@@ -565,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redirects_address_is_shown_as_nothing_but_an_address() {
+    fn a_redirect_location_is_sanitized_for_display() {
         let target = Target::parse("http://a.example:8080/mcp?key=hush").expect("readable");
         let long = format!("/{}", "x".repeat(SHOWN_BYTES_MAX));
         for (location, shown) in [

@@ -260,7 +260,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_value_opens_in_its_place_alone_and_unchanged(
+        fn a_value_decrypts_only_unmodified_and_in_its_own_context(
             value in prop::collection::vec(any::<u8>(), 0..300),
             at: prop::sample::Index,
             flip in 1_u8..,

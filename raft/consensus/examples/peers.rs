@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tollbook_audit::Micros;
 use tollbook_raft::{
     Addressee, Authority, CERTIFICATE_LIFE, Channel, NodeId, Peer, PeerIdentity, PeerKey,
-    PeerTransport, Quic, QuicSettings, Service, Urgency, WallClock,
+    PeerMessageHandler, PeerTransport, Quic, QuicSettings, Urgency, WallClock,
 };
 
 const CLUSTER: [u8; 16] = [1; 16];
@@ -31,7 +31,7 @@ const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCA
 /// Answers each call with eight bytes, and each channel with the number of its messages.
 struct Server;
 
-impl Service for Server {
+impl PeerMessageHandler for Server {
     fn knows(&self, _from: NodeId, _key: &[u8; 32]) -> bool {
         true
     }

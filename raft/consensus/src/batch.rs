@@ -21,8 +21,8 @@ use tollbook_storage::Engine;
 use crate::error::CommitError;
 use crate::forward::LeaderRoute;
 use crate::limits::{
-    BATCH_BYTES_LIMIT, BATCH_COMMANDS_LIMIT, BATCHES_IN_FLIGHT_LIMIT, BATCHES_TOLD_APART,
-    COMMAND_BYTES_LIMIT, GATHER_TURNS, QUEUED_BYTES_LIMIT, QUEUED_COMMANDS_LIMIT,
+    BATCH_BYTES_LIMIT, BATCH_COMMANDS_LIMIT, BATCH_DEDUP_WINDOW, BATCH_YIELDS,
+    BATCHES_IN_FLIGHT_LIMIT, COMMAND_BYTES_LIMIT, QUEUED_BYTES_LIMIT, QUEUED_COMMANDS_LIMIT,
     SMALL_COMMAND_BYTES,
 };
 use crate::stats::{StatCounters, add};
@@ -140,13 +140,13 @@ type InFlight = FuturesUnordered<BoxFuture<'static, (u64, Result<(), CommitError
 
 /// The next batch. `next` holds the first command that did not fit.
 #[derive(Debug, Default)]
-struct Gathering {
+struct BatchBuilder {
     commands: Vec<Queued>,
     bytes: usize,
     next: Option<Queued>,
 }
 
-impl Gathering {
+impl BatchBuilder {
     fn push(&mut self, queued: Queued) {
         assert!(!self.is_full(), "a full batch takes no more");
         let bytes = self.bytes + queued.command.len();
@@ -177,7 +177,7 @@ impl<E: Engine> Proposer<E> {
     pub(crate) async fn run(mut self) {
         let mut in_flight = InFlight::new();
         let mut unsettled = BTreeSet::new();
-        let mut gathering = Gathering::default();
+        let mut gathering = BatchBuilder::default();
         let mut sequence: u64 = 0;
         let mut open = true;
         // Times to yield before the next entry.
@@ -194,7 +194,7 @@ impl<E: Engine> Proposer<E> {
                 1
             };
             let oldest = unsettled.first().copied().unwrap_or(sequence);
-            let told_apart = sequence.saturating_sub(oldest) + 1 < BATCHES_TOLD_APART;
+            let told_apart = sequence.saturating_sub(oldest) + 1 < BATCH_DEDUP_WINDOW;
             if !gathering.commands.is_empty() && in_flight.len() < room && told_apart {
                 // Let ready tasks add their commands first: fewer, larger entries are cheaper.
                 if turns > 0 && !gathering.is_full() {
@@ -204,7 +204,7 @@ impl<E: Engine> Proposer<E> {
                 }
                 // Each yield costs a system call, which is wasted if commands arrive singly.
                 let is_busy = gathering.commands.len() > 1;
-                turns = if is_busy { GATHER_TURNS } else { 0 };
+                turns = if is_busy { BATCH_YIELDS } else { 0 };
                 sequence += 1;
                 unsettled.insert(sequence);
                 in_flight.push(self.propose(sequence, gathering.take()));
@@ -295,7 +295,7 @@ mod tests {
                 1..900,
             ),
         ) {
-            let mut gathering = Gathering::default();
+            let mut gathering = BatchBuilder::default();
             let mut batches: Vec<Vec<usize>> = Vec::new();
             let mut waiting = sizes.iter().copied().map(queued);
             loop {

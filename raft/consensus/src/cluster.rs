@@ -14,12 +14,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use tollbook_state::command::Command;
-use tollbook_state::{Sealed, State};
+use tollbook_state::{State, TreeHead};
 #[cfg(feature = "rocksdb")]
 use tollbook_storage::Rocks;
 use tollbook_storage::{Engine, Memory};
 
-use crate::backfill::{self, Backfill, BackfillPeers, Reach};
+use crate::backfill::{self, Backfill, BackfillPeers, BackfillProgress};
 use crate::batch::{CommandQueue, Committing, Proposer};
 use crate::clocks;
 use crate::error::{CommitError, StartError};
@@ -34,22 +34,22 @@ use crate::network::Network;
 use crate::options::ClusterOptions;
 use crate::payloads::{PayloadRepair, Payloads};
 use crate::peers::{Peers, ThisNode};
-use crate::persist_requests::WantedCheckpoints;
-use crate::persister::Keeper;
-use crate::pruned_segments::OldSegments;
-use crate::receive::Receiver;
+use crate::persist_requests::PersistRequests;
+use crate::persister::Persister;
+use crate::pruned_segments::SegmentPruner;
+use crate::receive::SnapshotReceiver;
 use crate::recovery;
 use crate::replica::Replica;
-use crate::serve::Served;
-use crate::state::{Progress, SharedState, look_at};
-use crate::state_machine::{ConsensusCore, Outlets, StateMachine};
+use crate::serve::PeerService;
+use crate::state::{Progress, SharedState, read_shared_state};
+use crate::state_machine::{ConsensusCore, StateMachine, StateMachineOutputs};
 use crate::stats::{StatCounters, Stats};
 use crate::stored_state::StoredState;
 use crate::transport::{Channel, LinkError, PeerTransport};
 use crate::types::NodeId;
 use crate::waiters::Waiters;
 use crate::wire::{ChangeError, MemberChange};
-use crate::workers::{Away, Workers};
+use crate::workers::{Offloader, Workers};
 
 /// Interval between checks that the consensus core is still running.
 const LOOK_FOR_FAILURE_EVERY: Duration = Duration::from_millis(100);
@@ -59,10 +59,10 @@ const LOOK_FOR_FAILURE_EVERY: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub struct Cluster {
     replica: Replica,
-    sealed: watch::Receiver<Option<Sealed>>,
-    reach: watch::Receiver<Reach>,
+    sealed: watch::Receiver<Option<TreeHead>>,
+    reach: watch::Receiver<BackfillProgress>,
     counters: Arc<StatCounters>,
-    old: OldSegments,
+    old: SegmentPruner,
     payloads: Payloads,
     thread: Handle,
     stop: CancellationToken,
@@ -70,7 +70,7 @@ pub struct Cluster {
 }
 
 /// A started node, and the future that runs it.
-pub type StartedHere = Result<(Cluster, BoxFuture<'static, ()>), StartError>;
+pub type InlineStartResult = Result<(Cluster, BoxFuture<'static, ()>), StartError>;
 
 impl std::fmt::Debug for Cluster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -98,7 +98,10 @@ impl Cluster {
     /// Starts a node on the caller's runtime, which must be a single thread: for simulations.
     /// Drive the returned future; it ends after [`Cluster::shutdown`].
     #[must_use]
-    pub fn start_here(options: ClusterOptions, engine: Memory) -> BoxFuture<'static, StartedHere> {
+    pub fn start_on_current_runtime(
+        options: ClusterOptions,
+        engine: Memory,
+    ) -> BoxFuture<'static, InlineStartResult> {
         Box::pin(Self::launch_here(options, engine))
     }
 
@@ -141,7 +144,7 @@ impl Cluster {
         start.await.map_err(|_| ended())?
     }
 
-    async fn launch_here<E: Engine>(options: ClusterOptions, engine: E) -> StartedHere {
+    async fn launch_here<E: Engine>(options: ClusterOptions, engine: E) -> InlineStartResult {
         let (ended_sender, ended) = watch::channel(false);
         let mut workers = Workers::as_tasks();
         let launched = Box::pin(launch(options, engine, &mut workers, ended));
@@ -189,20 +192,20 @@ impl Cluster {
     /// The newest seal that may be signed: it is committed and applied, and its Raft entry and
     /// segments are synced on this node. A replay after a crash may publish older seals again.
     #[must_use]
-    pub fn sealed(&self) -> watch::Receiver<Option<Sealed>> {
+    pub fn sealed(&self) -> watch::Receiver<Option<TreeHead>> {
         self.sealed.clone()
     }
 
     /// How much of the audit log this node has. A node that joined late backfills older segments
     /// from its peers.
     #[must_use]
-    pub fn reach(&self) -> watch::Receiver<Reach> {
+    pub fn reach(&self) -> watch::Receiver<BackfillProgress> {
         self.reach.clone()
     }
 
     /// A handle for deleting the local segments that the cluster has pruned.
     #[must_use]
-    pub fn old_segments(&self) -> OldSegments {
+    pub fn old_segments(&self) -> SegmentPruner {
         self.old.clone()
     }
 
@@ -298,7 +301,7 @@ impl<E: Engine> RunningNode<E> {
             tracing::error!(%error, "the consensus core failed while the node was stopping");
         }
         // This is the last handle. The log store and the state machine were dropped with the core.
-        // The `Flusher` and the `Keeper` stop next, and the `Keeper` flushes the state.
+        // The `Flusher` and the `Persister` stop next, and the `Persister` flushes the state.
         drop(raft);
         tasks.close();
         tasks.wait().await;
@@ -319,17 +322,17 @@ struct ClusterShared<E> {
     fatal: Fatal,
     counters: Arc<StatCounters>,
     waiters: Waiters,
-    away: Away,
+    away: Offloader,
     held: RetainedEntries,
 }
 
 /// The watch channels and handles that a node's parts expose.
-struct Feeds<E> {
+struct NodeWatchers<E> {
     backfill: Arc<Backfill<E>>,
     payloads: Payloads,
     progress: watch::Receiver<Progress>,
     changes: watch::Receiver<u64>,
-    sealed: watch::Receiver<Option<Sealed>>,
+    sealed: watch::Receiver<Option<TreeHead>>,
     flushed: watch::Receiver<u64>,
 }
 
@@ -390,7 +393,7 @@ async fn launch<E: Engine>(
         sealed: feeds.sealed,
         reach: feeds.backfill.reach(),
         counters: shared.counters,
-        old: OldSegments::new(&shared.engine, &shared.fatal),
+        old: SegmentPruner::new(&shared.engine, &shared.fatal),
         payloads: feeds.payloads,
         thread: Handle::current(),
         stop: stop.clone(),
@@ -449,7 +452,7 @@ async fn start_parts<E: Engine>(
     shared: &ClusterShared<E>,
     peers: &Peers,
     workers: &mut Workers,
-) -> Result<(ConsensusCore<E>, SharedState, Feeds<E>), StartError> {
+) -> Result<(ConsensusCore<E>, SharedState, NodeWatchers<E>), StartError> {
     let ClusterShared {
         engine,
         fatal,
@@ -459,10 +462,10 @@ async fn start_parts<E: Engine>(
     } = shared;
     let (progress_sender, progress) = watch::channel(Progress::default());
     let (changes_sender, changes) = watch::channel(0);
-    let (wanted_sender, wanted) = watch::channel(WantedCheckpoints::default());
+    let (wanted_sender, wanted) = watch::channel(PersistRequests::default());
     let (sealed_sender, sealed) = watch::channel(None);
     let (flushed_sender, flushed) = watch::channel(0);
-    let outlets = Outlets {
+    let outlets = StateMachineOutputs {
         waiters: waiters.clone(),
         progress: progress_sender,
         changes: changes_sender,
@@ -477,12 +480,12 @@ async fn start_parts<E: Engine>(
     let machine = StateMachine::open(Arc::clone(engine), outlets)?;
     let state = machine.state();
     let signed = options.max_signed;
-    look_at(&state, |s| recovery::check_loaded(&**engine, s, signed))?;
+    read_shared_state(&state, |s| recovery::check_loaded(&**engine, s, signed))?;
     peers.know(&state, fatal);
 
     let log = start_log(shared, workers)?;
     let (fatal, counters) = (fatal.clone(), Arc::clone(counters));
-    let keeper = Keeper {
+    let keeper = Persister {
         engine: Arc::clone(engine),
         wanted,
         sealed: sealed_sender,
@@ -495,7 +498,7 @@ async fn start_parts<E: Engine>(
     let tasks = workers.tasks();
     let snapshots = machine.installed_snapshots();
     let (raft, backfill) = start_raft(options, peers, shared, tasks, log, machine).await?;
-    let check = recovery::Replayed {
+    let check = recovery::PostReplayCheck {
         engine: Arc::clone(engine),
         state: Arc::clone(&state),
         signed: options.max_signed,
@@ -510,7 +513,7 @@ async fn start_parts<E: Engine>(
             .tasks()
             .spawn(check.when_recovered(raft.clone(), members, fatal));
     }
-    let feeds = Feeds {
+    let feeds = NodeWatchers {
         payloads: Payloads::new(engine, backfill.peers(), snapshots),
         backfill,
         progress,
@@ -584,17 +587,19 @@ async fn start_raft<E: Engine>(
         ways.fetch(tasks),
         ways.sources(),
         backfill::limits::BYTES_PER_SECOND,
-        Arc::new(move || look_at(&state, |s| s.pruned().map_or(0, |pruned| pruned.before))),
+        Arc::new(move || {
+            read_shared_state(&state, |s| s.pruned().map_or(0, |pruned| pruned.before))
+        }),
     ));
     // Serve now: the peers may be unable to make progress without this node's responses.
-    peers.transport().serve(Arc::new(Served {
+    peers.transport().serve(Arc::new(PeerService {
         raft: raft.clone(),
         peers: peers.clone(),
         clock: Arc::clone(&options.clock),
         on_ask: Arc::clone(&options.on_ask),
         on_connect: Arc::clone(&options.on_connect),
         backfill: Arc::clone(&backfill),
-        receiver: Receiver {
+        receiver: SnapshotReceiver {
             raft: raft.clone(),
             engine: Arc::clone(&shared.engine),
             backfill: Arc::clone(&backfill),

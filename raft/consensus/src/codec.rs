@@ -498,7 +498,7 @@ mod tests {
 
     /// The bytes of version 1. A directory that was written with them must stay readable.
     #[test]
-    fn version_1_is_as_it_always_was() {
+    fn version_1_encoding_is_stable() {
         let leader_id = LeaderId {
             term: 3,
             node_id: 7,
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_and_another_place_are_named() {
+    fn errors_report_a_wrong_version_or_index() {
         let blank = LogEntry {
             log_id: LogId {
                 leader_id: LeaderId {

@@ -29,11 +29,11 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use tollbook_audit::note::{LogKey, NodeKey, NoteError, VerifierKey};
-use tollbook_state::Sealed;
+use tollbook_state::TreeHead;
 
 use self::signer::Signer;
 use self::wire::{CosignAnswer, CosignRequest};
-use crate::backfill::Reach;
+use crate::backfill::BackfillProgress;
 use crate::limits::COSIGN_REQUESTS_LIMIT;
 use crate::members::MemberStatus;
 use crate::options::WallClock;
@@ -53,28 +53,29 @@ pub type Root = [u8; 32];
 
 /// Durable storage for a node's signing state. Each write is durable when its future resolves, and
 /// survives snapshots, backups and restarts. Calls are sequential.
-pub trait Notebook: Send + Sync + 'static {
+pub trait SigningStore: Send + Sync + 'static {
     /// Promises never to sign a smaller size, or another root at this size. The same size and root
     /// may be promised again. A node signs only what it has promised.
     fn promise(&self, size: u64, root: Root) -> BoxFuture<'static, Result<(), PromiseError>>;
 
     /// Stores a checkpoint that a majority has cosigned as the newest one. Sizes ascend.
-    fn keep(&self, size: u64, note: String) -> BoxFuture<'static, Result<(), NotebookError>>;
+    fn keep(&self, size: u64, note: String) -> BoxFuture<'static, Result<(), SigningStoreError>>;
 
     /// Stores the evidence of a divergence. A node that finds such evidence at startup must not
     /// cosign; see [`CosignOptions::diverged`].
-    fn diverged(&self, divergence: Divergence) -> BoxFuture<'static, Result<(), NotebookError>>;
+    fn diverged(&self, divergence: Divergence)
+    -> BoxFuture<'static, Result<(), SigningStoreError>>;
 }
 
-/// Why a write to the [`Notebook`] failed.
-pub type NotebookError = Box<dyn std::error::Error + Send + Sync>;
+/// Why a write to the [`SigningStore`] failed.
+pub type SigningStoreError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why a promise was not made.
 #[derive(Debug, thiserror::Error)]
 pub enum PromiseError {
-    /// The [`Notebook`] cannot be read or written. The promise may or may not be stored.
+    /// The [`SigningStore`] cannot be read or written. The promise may or may not be stored.
     #[error("cannot persist a cosigning promise")]
-    Failed(#[source] NotebookError),
+    Failed(#[source] SigningStoreError),
     /// Another root at this size has been promised.
     #[error("a different root has already been promised for this size")]
     OtherRoot { promised: Root },
@@ -88,7 +89,7 @@ pub enum PromiseError {
 pub enum CosignError {
     /// A node that cannot persist its signing state must not sign.
     #[error("cannot persist this node's signing state")]
-    Notebook(#[source] NotebookError),
+    Notebook(#[source] SigningStoreError),
 }
 
 /// Two different roots for one tree size. The node's root differs from the cluster's, or from its
@@ -154,15 +155,15 @@ pub struct CosignOptions {
     /// This node's cosigning key.
     pub node_key: Arc<NodeKey>,
     /// Stores promises and signed checkpoints.
-    pub notebook: Arc<dyn Notebook>,
+    pub notebook: Arc<dyn SigningStore>,
     /// Provides the timestamps of cosignatures.
     pub clock: WallClock,
     /// The newest seal that this node may sign: committed, applied, and synced locally.
-    pub sealed: watch::Receiver<Option<Sealed>>,
+    pub sealed: watch::Receiver<Option<TreeHead>>,
     /// How much of the audit log this node has. While there is a gap, its roots derive from another
     /// node's state. It then cosigns nothing until a majority-signed checkpoint past the gap
     /// matches its own root.
-    pub reach: watch::Receiver<Reach>,
+    pub reach: watch::Receiver<BackfillProgress>,
     /// Returns the current view of the cluster. Must not block.
     pub view: Arc<dyn Fn() -> ClusterView + Send + Sync>,
     /// Sends a request to another node's [`Cosigner::answer`].
@@ -200,7 +201,7 @@ struct QueuedRequest {
 }
 
 /// Creates a cosigner and the future that runs it. The future ends when the `sealed` channel closes
-/// or the [`Notebook`] fails. Nothing is signed after it is dropped.
+/// or the [`SigningStore`] fails. Nothing is signed after it is dropped.
 pub fn cosigner(
     options: CosignOptions,
 ) -> (
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_without_a_key_leaves_nobody_to_sign_by() {
+    fn a_voter_without_a_valid_key_empties_the_voter_set() {
         let members = BTreeMap::from([
             (1, member(1, true)),
             (2, member(2, true)),

@@ -27,23 +27,23 @@ pub enum CommitError {
 pub enum StartError {
     /// The audit log has frames that no Raft entry produces.
     #[error(
-        "the audit log has {book} frames, but the Raft log accounts for {log}: the Raft log has \
-         lost entries; restore a backup with `tollbook backup restore`"
+        "the audit log has {audit_log} frames, but the Raft log accounts for {log}: the Raft log \
+         has lost entries; restore a backup with `tollbook backup restore`"
     )]
-    BookAhead {
+    AuditLogAhead {
         /// Frames in the segments.
-        book: u64,
+        audit_log: u64,
         /// Frames that the state and the Raft log account for.
         log: u64,
     },
     /// The audit log lacks frames that the durable state counts.
     #[error(
-        "the audit log has {book} frames, but the state expects {state}: segments are lost or \
+        "the audit log has {audit_log} frames, but the state expects {state}: segments are lost or \
          damaged; restore a backup with `tollbook backup restore`"
     )]
-    BookBehind {
+    AuditLogBehind {
         /// Frames in the segments.
-        book: u64,
+        audit_log: u64,
         /// Frames that the state counts.
         state: u64,
     },
@@ -52,7 +52,7 @@ pub enum StartError {
         "frame {frame_no} of the audit log does not match the state; restore a backup with \
          `tollbook backup restore`"
     )]
-    BookDiffers { frame_no: u64 },
+    AuditLogDiffers { frame_no: u64 },
     /// openraft failed to start.
     #[error("cannot start consensus")]
     Consensus {

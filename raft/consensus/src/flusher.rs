@@ -81,7 +81,7 @@ async fn run<E: Engine>(
                 request.finish(&Ok(()));
             }
         }
-        let takes = engine.sync_takes();
+        let takes = engine.simulated_sync_delay();
         if !takes.is_zero() {
             tokio::time::sleep(takes).await;
         }

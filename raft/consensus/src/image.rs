@@ -15,7 +15,7 @@ use crate::fatal::FatalFailure;
 const ROW_BYTES: u64 = 8;
 
 /// Serializes a point-in-time view of the state in chunks. Only the last chunk may be shorter.
-pub(crate) struct Pages<'a> {
+pub(crate) struct ImageChunker<'a> {
     view: Box<dyn StateView + 'a>,
     piece_bytes: usize,
     /// The header that precedes the rows.
@@ -24,12 +24,12 @@ pub(crate) struct Pages<'a> {
     bytes: u64,
     /// The offset and content of the most recently returned chunk.
     last: (u64, Bytes),
-    next: NextPage,
+    next: ChunkerPosition,
 }
 
 /// The position from which serialization continues.
 #[derive(Default)]
-struct NextPage {
+struct ChunkerPosition {
     /// Key of the last row that was read. `None` before the first.
     after: Option<Vec<u8>>,
     /// Bytes buffered for the next chunk.
@@ -39,7 +39,7 @@ struct NextPage {
     whole: bool,
 }
 
-impl<'a> Pages<'a> {
+impl<'a> ImageChunker<'a> {
     /// Scans all rows once, because the header contains their count.
     pub(crate) fn new(
         view: Box<dyn StateView + 'a>,
@@ -66,7 +66,7 @@ impl<'a> Pages<'a> {
             begin,
             bytes: frame + count * ROW_BYTES + bytes,
             last: (0, Bytes::new()),
-            next: NextPage::default(),
+            next: ChunkerPosition::default(),
         };
         pages.restart();
         Ok(pages)
@@ -100,7 +100,7 @@ impl<'a> Pages<'a> {
 
     fn restart(&mut self) {
         self.last = (0, Bytes::new());
-        self.next = NextPage::default();
+        self.next = ChunkerPosition::default();
         self.next.check.update(&self.begin);
         self.next.ready.extend_from_slice(&self.begin);
     }
@@ -248,7 +248,7 @@ mod tests {
         engine
     }
 
-    fn pieces(pages: &mut Pages<'_>) -> Vec<Bytes> {
+    fn pieces(pages: &mut ImageChunker<'_>) -> Vec<Bytes> {
         let (mut pieces, mut at) = (Vec::new(), 0);
         while at < pages.bytes() {
             pieces.push(pages.read(at).unwrap());
@@ -267,9 +267,9 @@ mod tests {
 
     /// The bytes of version 1 must not change: nodes of different versions exchange snapshots.
     #[test]
-    fn version_1_is_as_it_always_was() {
+    fn version_1_encoding_is_stable() {
         let engine = engine(&[(vec![1], vec![2; 3]), (vec![4, 5], vec![6])]);
-        let mut pages = Pages::new(engine.view().unwrap(), &mark(), 10).unwrap();
+        let mut pages = ImageChunker::new(engine.view().unwrap(), &mark(), 10).unwrap();
         let mut golden = vec![1];
         codec::put_bytes(&mut golden, &codec::encode_mark(&mark()));
         golden.extend(2_u64.to_be_bytes());
@@ -302,7 +302,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_image_is_read_back_as_it_was_from_wherever_one_goes_on(
+        fn an_image_round_trips_and_can_be_read_from_any_offset(
             state in prop::collection::btree_map(any::<Vec<u8>>(), any::<Vec<u8>>(), 0..9),
             piece_bytes in 1_usize..300,
             at: prop::sample::Index,
@@ -311,7 +311,7 @@ mod tests {
             let state: Vec<StoredRow> = state.into_iter().collect();
             let engine = engine(&state);
             let view = || engine.view().unwrap();
-            let mut pages = Pages::new(view(), &mark(), piece_bytes).unwrap();
+            let mut pages = ImageChunker::new(view(), &mark(), piece_bytes).unwrap();
             let whole = pieces(&mut pages);
             prop_assert_eq!(rows(whole.clone()), Ok(state));
             let at = at.index(whole.concat().len());

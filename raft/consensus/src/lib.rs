@@ -17,6 +17,7 @@ mod fatal;
 mod flusher;
 mod force_recovery;
 mod forward;
+mod fuzz_formats;
 mod image;
 mod log_purge;
 mod log_retention;
@@ -25,7 +26,6 @@ mod members;
 mod network;
 mod options;
 mod payloads;
-mod peer_bytes;
 mod peers;
 mod persist_requests;
 mod persister;
@@ -52,35 +52,37 @@ mod workers;
 pub use self::batch::Committing;
 pub use self::certs::{
     AUTHORITIES_LIMIT, AUTHORITY_LIFE, Authority, CERTIFICATE_LIFE, CaCertificate, CertError,
-    Fingerprint, PeerIdentity, PeerKey, ProvedKey, known_by,
+    Fingerprint, PeerIdentity, PeerKey, ProvedKey, callback_verifier,
 };
-pub use self::cluster::{Cluster, StartedHere, cluster_id};
+pub use self::cluster::{Cluster, InlineStartResult, cluster_id};
 pub use self::cosign::{
-    AskPeer, ClusterView, CosignError, CosignOptions, Cosigner, DivergedHook, Divergence, Notebook,
-    NotebookError, PromiseError, Root, cosigner,
+    AskPeer, ClusterView, CosignError, CosignOptions, Cosigner, DivergedHook, Divergence,
+    PromiseError, Root, SigningStore, SigningStoreError, cosigner,
 };
 pub use self::error::{CommitError, StartError};
 pub use self::fatal::FatalFailure;
 pub use self::force_recovery::Survivor;
+pub use self::fuzz_formats::PeerMessageFormat;
 pub use self::members::{Member, MemberStatus, Members};
 pub use self::options::{
-    AskHook, ClusterOptions, ConnectHook, FrameHook, MaxSigned, Replay, Timing, WallClock,
+    ClusterOptions, FlushPolicy, FrameHook, MaxSigned, PeerRequestHandler, PeerStreamHandler,
+    Timing, WallClock,
 };
 pub use self::payloads::{PayloadStatus, Payloads};
-pub use self::peer_bytes::PeerBytes;
 pub use self::peers::LastContact;
-pub use self::pruned_segments::OldSegments;
+pub use self::pruned_segments::SegmentPruner;
 pub use self::quic::{
-    FrameReader, FrameTooLong, JoinError, JoinHook, Joined, Quic, QuicError, QuicSettings,
+    FrameReader, FrameTooLong, JoinError, JoinExchange, JoinHook, Quic, QuicError, QuicSettings,
     QuicStats, ask_to_join,
 };
 pub use self::replica::Replica;
-pub use self::runtime::seed_chance;
+pub use self::runtime::seed_rng;
 pub use self::state::Progress;
 pub use self::stats::{MICROS_BUCKETS, Stats};
 pub use self::stored_state::{StateImage, StoredState};
 pub use self::transport::{
-    Addressee, CHANNEL_MESSAGES, Channel, LinkError, NoPeers, PeerTransport, Service, Urgency,
+    Addressee, CHANNEL_MESSAGES, Channel, LinkError, NoPeers, PeerMessageHandler, PeerTransport,
+    Urgency,
 };
 pub use self::types::{NodeId, Peer};
 pub use self::wire::{ChangeError, MemberChange};
@@ -106,9 +108,9 @@ pub mod limits {
     pub const BATCHES_IN_FLIGHT_LIMIT: usize = 4;
     /// How many times a busy node yields to ready tasks before it proposes a batch. With 16
     /// callers, this saves a fifth of a call's CPU time.
-    pub const GATHER_TURNS: u32 = 2;
+    pub const BATCH_YIELDS: u32 = 2;
     /// The state's deduplication window, which limits the span of in-flight sequence numbers.
-    pub const BATCHES_TOLD_APART: u64 = 64;
+    pub const BATCH_DEDUP_WINDOW: u64 = 64;
     /// How long a node tries to commit a batch before it gives up.
     pub const COMMIT_WITHIN: Duration = Duration::from_secs(15);
     /// How long it keeps trying once the node is stopping.

@@ -18,15 +18,15 @@ use tollbook_storage::Engine;
 
 use crate::backfill::expired_before;
 use crate::fatal::Fatal;
-use crate::log_retention::{PurgeLine, RetainedEntries};
-use crate::options::Replay;
+use crate::log_retention::{PurgePlanner, RetainedEntries};
+use crate::options::FlushPolicy;
 use crate::peers::Peers;
 use crate::persister::flush_state;
-use crate::state::{SharedState, look_at};
+use crate::state::{SharedState, read_shared_state};
 use crate::state_machine::ConsensusCore;
 use crate::stats::StatCounters;
 use crate::types::TypeConfig;
-use crate::workers::Away;
+use crate::workers::Offloader;
 
 /// How often the age of the log is checked. This is also the short interval between rotations.
 const AGE_CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -40,8 +40,8 @@ pub(crate) struct LogPurger<E: Engine> {
     pub(crate) state: SharedState,
     pub(crate) peers: Peers,
     pub(crate) held: RetainedEntries,
-    pub(crate) replay: Replay,
-    pub(crate) away: Away,
+    pub(crate) replay: FlushPolicy,
+    pub(crate) away: Offloader,
     pub(crate) counters: Arc<StatCounters>,
     pub(crate) fatal: Fatal,
 }
@@ -63,7 +63,7 @@ impl<E: Engine> LogPurger<E> {
     /// Runs until the node stops. `flushed` reports the flushes that the state machine requests.
     pub(crate) async fn run(self, mut flushed: watch::Receiver<u64>) -> Option<()> {
         let begin = self.engine.log_range().map_or(0, |(first, _)| first);
-        let mut line = PurgeLine::new(self.replay.keep, self.replay.held, begin);
+        let mut line = PurgePlanner::new(self.replay.keep, self.replay.held, begin);
         let mut next_check = Instant::now();
         let mut rotation = LogRotation {
             at: next_check,
@@ -110,7 +110,7 @@ impl<E: Engine> LogPurger<E> {
                 return Some(());
             }
         }
-        let records = look_at(&self.state, |state| state.head().map_or(0, Head::size));
+        let records = read_shared_state(&self.state, |state| state.head().map_or(0, Head::size));
         let (engine, fatal) = (Arc::clone(&self.engine), self.fatal.clone());
         let rotate = move || {
             fatal.check()?;
@@ -130,7 +130,7 @@ impl<E: Engine> LogPurger<E> {
 
     /// The audit records below this index are pruned, or their payloads have expired.
     async fn deleted_before(&self) -> Option<u64> {
-        let pruned = look_at(&self.state, |s| {
+        let pruned = read_shared_state(&self.state, |s| {
             s.pruned().map_or(0, |pruned| pruned.before)
         });
         let engine = Arc::clone(&self.engine);

@@ -55,7 +55,7 @@ impl Drop for Retention {
 
 /// Decides after each flush how far the Raft log may be purged.
 #[derive(Debug)]
-pub(crate) struct PurgeLine {
+pub(crate) struct PurgePlanner {
     /// Entries below the flushed one that are always retained.
     keep: u64,
     /// For how many flushes the entries that a peer needs are retained.
@@ -64,7 +64,7 @@ pub(crate) struct PurgeLine {
     flushed: VecDeque<u64>,
 }
 
-impl PurgeLine {
+impl PurgePlanner {
     /// `begin` is the first index of the existing Raft log.
     pub(crate) fn new(keep: u64, flushes: usize, begin: u64) -> Self {
         Self {
@@ -92,8 +92,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_stays_for_who_needs_it_and_not_for_ever() {
-        let mut line = PurgeLine::new(10, 2, 0);
+    fn entries_that_a_peer_needs_are_retained_for_a_limited_number_of_flushes() {
+        let mut line = PurgePlanner::new(10, 2, 0);
         assert_eq!(line.after(5, None), None);
         assert_eq!(line.after(100, None), Some(90));
         assert_eq!(line.after(200, Some(150)), Some(150));
@@ -101,7 +101,7 @@ mod tests {
         // The flush before the last two was at 200.
         assert_eq!(line.after(400, Some(150)), Some(200));
         assert_eq!(line.after(500, Some(495)), Some(490));
-        let mut line = PurgeLine::new(10, 0, 0);
+        let mut line = PurgePlanner::new(10, 0, 0);
         assert_eq!(line.after(100, Some(1)), Some(90));
     }
 

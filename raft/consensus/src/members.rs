@@ -66,7 +66,7 @@ pub struct Member {
 }
 
 /// Operations on the consensus core, without its engine type parameter.
-pub(crate) trait Control: Send + Sync {
+pub(crate) trait ConsensusControl: Send + Sync {
     fn change(
         &self,
         peers: &Peers,
@@ -75,7 +75,7 @@ pub(crate) trait Control: Send + Sync {
     fn read_index(&self) -> BoxFuture<'static, Option<u64>>;
 }
 
-impl<E: Engine> Control for ConsensusCore<E> {
+impl<E: Engine> ConsensusControl for ConsensusCore<E> {
     fn change(
         &self,
         peers: &Peers,
@@ -103,7 +103,7 @@ pub(crate) async fn read_index<E: Engine>(raft: &ConsensusCore<E>) -> Option<u64
 pub struct Members {
     pub(crate) metrics: MetricsReceiver,
     pub(crate) peers: Peers,
-    pub(crate) control: std::sync::Arc<dyn Control>,
+    pub(crate) control: std::sync::Arc<dyn ConsensusControl>,
 }
 
 impl std::fmt::Debug for Members {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::limits::SNAPSHOT_BYTES_PER_SECOND;
 use crate::peers::Peers;
-use crate::snapshot::{Image, Snapshot, SnapshotChunk, StateCopy};
+use crate::snapshot::{Snapshot, SnapshotChunk, SnapshotContent, StateCopy};
 use crate::transport::{Channel, LinkError, Urgency};
 use crate::types::{NodeId, Peer, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{self, PeerAnswer, PeerRequest};
@@ -115,7 +115,7 @@ impl PeerNetwork {
     /// Sends a snapshot, and resumes on a new connection after an interruption. It keeps the same
     /// copy of the state, because a new copy would take as long again.
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, LinkError> {
-        let Image::Copy(copy) = snapshot.snapshot else {
+        let SnapshotContent::Copy(copy) = snapshot.snapshot else {
             return Err(broken(self.node, "the snapshot has no content"));
         };
         let mut transfer = SnapshotTransfer {
@@ -229,7 +229,7 @@ fn time_of(request: &PeerRequest) -> Duration {
 }
 
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
-    type SnapshotData = Image;
+    type SnapshotData = SnapshotContent;
 
     async fn append_entries(
         &mut self,

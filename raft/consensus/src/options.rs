@@ -25,10 +25,10 @@ pub type WallClock = Arc<dyn Fn() -> Micros + Send + Sync>;
 pub type FrameHook = Arc<dyn Fn(u64, &[Frame]) + Send + Sync>;
 
 /// Handles an application-level request from a peer. The bytes are opaque to this crate.
-pub type AskHook = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
+pub type PeerRequestHandler = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
 
 /// Handles an application-level stream from a peer. The stream closes when the future ends.
-pub type ConnectHook = Arc<dyn Fn(NodeId, Channel) -> BoxFuture<'static, ()> + Send + Sync>;
+pub type PeerStreamHandler = Arc<dyn Fn(NodeId, Channel) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The newest checkpoint that this node has signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Default for Timing {
 
 /// When the state is flushed and the Raft log purged. This limits the replay after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Replay {
+pub struct FlushPolicy {
     /// Bytes of log, state and frames after which the state is flushed.
     pub bytes: u64,
     /// Entries after which the state is flushed.
@@ -76,7 +76,7 @@ pub struct Replay {
     pub rotate_every: Duration,
 }
 
-impl Default for Replay {
+impl Default for FlushPolicy {
     fn default() -> Self {
         Self {
             bytes: FLUSH_STATE_BYTES,
@@ -105,13 +105,13 @@ pub struct ClusterOptions {
     pub begins: bool,
     pub transport: Arc<dyn PeerTransport>,
     /// Handles application-level requests from peers.
-    pub on_ask: AskHook,
+    pub on_ask: PeerRequestHandler,
     /// Handles application-level streams from peers.
-    pub on_connect: ConnectHook,
+    pub on_connect: PeerStreamHandler,
     /// Provides the timestamps of entries while this node is the leader.
     pub clock: WallClock,
     pub timing: Timing,
-    pub replay: Replay,
+    pub replay: FlushPolicy,
     /// The newest checkpoint that this node signed. The node refuses to serve with a shorter log.
     pub max_signed: Option<MaxSigned>,
     /// Called with the frames of each applied entry.
@@ -153,7 +153,7 @@ impl ClusterOptions {
             on_connect: Arc::new(|_, _| Box::pin(std::future::ready(()))),
             clock,
             timing: Timing::default(),
-            replay: Replay::default(),
+            replay: FlushPolicy::default(),
             max_signed: None,
             on_frames: None,
             // Abort immediately, without a backtrace: the cause has already been logged.
@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn config_keeps_what_safety_rests_on() {
+    fn config_has_the_settings_that_safety_depends_on() {
         let clock: WallClock = Arc::new(|| Micros(0));
         let config = ClusterOptions::new(1, 1, clock).config().unwrap();
         assert_eq!(config.enable_leader_restore, Some(false));

@@ -5,30 +5,30 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use tollbook_state::Sealed;
+use tollbook_state::TreeHead;
 use tollbook_state::planted::{self, Bug};
 use tollbook_storage::Engine;
 
 use crate::fatal::Fatal;
-use crate::persist_requests::{PendingSeal, WantedCheckpoints};
+use crate::persist_requests::{PendingSeal, PersistRequests};
 use crate::stats::{StatCounters, add};
 
 /// The persister task and its channels.
-pub(crate) struct Keeper<E> {
+pub(crate) struct Persister<E> {
     pub(crate) engine: Arc<E>,
-    pub(crate) wanted: watch::Receiver<WantedCheckpoints>,
+    pub(crate) wanted: watch::Receiver<PersistRequests>,
     /// Seals that may be signed.
-    pub(crate) sealed: watch::Sender<Option<Sealed>>,
+    pub(crate) sealed: watch::Sender<Option<TreeHead>>,
     /// Index up to which the state and the audit log are durable.
     pub(crate) flushed: watch::Sender<u64>,
     pub(crate) counters: Arc<StatCounters>,
     pub(crate) fatal: Fatal,
 }
 
-impl<E: Engine> Keeper<E> {
+impl<E: Engine> Persister<E> {
     /// Runs until the state machine is dropped, then flushes one last time.
     pub(crate) async fn run(mut self) {
-        let mut done = WantedCheckpoints::default();
+        let mut done = PersistRequests::default();
         while self.wanted.changed().await.is_ok() {
             let wanted = self.wanted.borrow_and_update().clone();
             if self.keep(&done, &wanted).is_err() {
@@ -48,7 +48,7 @@ impl<E: Engine> Keeper<E> {
         }
     }
 
-    fn keep(&self, done: &WantedCheckpoints, wanted: &WantedCheckpoints) -> std::io::Result<()> {
+    fn keep(&self, done: &PersistRequests, wanted: &PersistRequests) -> std::io::Result<()> {
         self.fatal.check()?;
         let new_seal = wanted
             .seal

@@ -12,18 +12,18 @@ type Action = Arc<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
 
 /// A handle for deleting pruned segments. Both methods block, and fail once the node has stopped.
 #[derive(Clone)]
-pub struct OldSegments {
+pub struct SegmentPruner {
     settle: Action,
     forget: Action,
 }
 
-impl fmt::Debug for OldSegments {
+impl fmt::Debug for SegmentPruner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("OldSegments").finish_non_exhaustive()
     }
 }
 
-impl OldSegments {
+impl SegmentPruner {
     pub(crate) fn new<E: Engine>(engine: &Arc<E>, fatal: &Fatal) -> Self {
         let action = |act: fn(&E, u64) -> Result<(), EngineError>| -> Action {
             // Weak, so that the engine is released when the node stops, even if this handle
@@ -48,7 +48,7 @@ impl OldSegments {
     }
 
     /// Deletes the segments below `before`, which must be a segment boundary. Call
-    /// [`OldSegments::settle`] first, so that no replay needs them.
+    /// [`SegmentPruner::settle`] first, so that no replay needs them.
     pub fn forget(&self, before: u64) -> io::Result<()> {
         (self.forget)(before)
     }

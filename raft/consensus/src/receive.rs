@@ -16,22 +16,22 @@ use tollbook_storage::Engine;
 use crate::backfill::{Backfill, BackfillPeers, FetchError};
 use crate::fatal::Fatal;
 use crate::limits::{SNAPSHOT_BYTES_LIMIT, SNAPSHOT_PIECE_BYTES};
-use crate::snapshot::{Image, Snapshot, StageError, StagedSnapshot};
+use crate::snapshot::{Snapshot, SnapshotContent, StageError, StagedSnapshot};
 use crate::state_machine::ConsensusCore;
 use crate::types::{LogId, NodeId, SnapshotMeta, Vote};
 use crate::wire::{PeerAnswer, PeerRefusal};
-use crate::workers::Away;
+use crate::workers::Offloader;
 
 /// How long the chunks of an interrupted transfer are retained.
 const PIECES_KEPT_FOR: Duration = Duration::from_secs(60);
 
 /// The receiving side of snapshot transfers. Clones share their state.
-pub(crate) struct Receiver<E: Engine> {
+pub(crate) struct SnapshotReceiver<E: Engine> {
     pub(crate) raft: ConsensusCore<E>,
     pub(crate) engine: Arc<E>,
     pub(crate) backfill: Arc<Backfill<E>>,
     pub(crate) ways: BackfillPeers,
-    pub(crate) away: Away,
+    pub(crate) away: Offloader,
     pub(crate) fatal: Fatal,
     /// The chunks received before a transfer was interrupted.
     pub(crate) kept: Arc<Mutex<Option<SnapshotPieces>>>,
@@ -39,7 +39,7 @@ pub(crate) struct Receiver<E: Engine> {
     pub(crate) installs: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl<E: Engine> Clone for Receiver<E> {
+impl<E: Engine> Clone for SnapshotReceiver<E> {
     fn clone(&self) -> Self {
         Self {
             raft: self.raft.clone(),
@@ -92,7 +92,7 @@ impl SnapshotPieces {
     }
 }
 
-impl<E: Engine> Receiver<E> {
+impl<E: Engine> SnapshotReceiver<E> {
     /// Starts receiving a snapshot of `bytes` bytes. With `again`, resumes from the chunks of an
     /// interrupted transfer of the same snapshot.
     pub(crate) fn begin(
@@ -129,7 +129,7 @@ impl<E: Engine> Receiver<E> {
 
     /// Waits for any running installation, then returns whether this node no longer needs the
     /// snapshot.
-    pub(crate) async fn has_settled(&self, meta: &SnapshotMeta) -> bool {
+    pub(crate) async fn is_already_applied(&self, meta: &SnapshotMeta) -> bool {
         let _none_on_its_way = self.installs.lock().await;
         self.has(meta)
     }
@@ -172,7 +172,7 @@ impl<E: Engine> Receiver<E> {
         }
         let snapshot = Snapshot {
             meta,
-            snapshot: Image::Staged(Box::new(staged)),
+            snapshot: SnapshotContent::Staged(Box::new(staged)),
         };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         self.backfill.wake();
@@ -198,7 +198,7 @@ impl<E: Engine> Receiver<E> {
                 drop(self.fatal.fail(error));
                 Err(PeerRefusal::Stopping)
             }
-            Err(error @ FetchError::Nobody { .. }) => {
+            Err(error @ FetchError::NoSource { .. }) => {
                 tracing::error!(from, %error, "a snapshot from the leader was not installed");
                 Err(PeerRefusal::Stopping)
             }

@@ -41,17 +41,17 @@ pub(crate) fn check_loaded<E: Engine>(
     {
         return Err(StartError::SignedDiffers { size });
     }
-    let book = frames_in_book(engine);
-    if book < head.frames() {
-        return Err(StartError::BookBehind {
-            book,
+    let audit_log = frames_in_audit_log(engine);
+    if audit_log < head.frames() {
+        return Err(StartError::AuditLogBehind {
+            audit_log,
             state: head.frames(),
         });
     }
     if is_held(engine, &head_place(head)).map_err(FatalFailure::from)? {
         Ok(())
     } else {
-        Err(StartError::BookDiffers {
+        Err(StartError::AuditLogDiffers {
             frame_no: head.frames().saturating_sub(1),
         })
     }
@@ -65,9 +65,9 @@ pub(crate) fn check_replayed<E: Engine>(
     signed: Option<MaxSigned>,
 ) -> Result<(), StartError> {
     let log = state.head().map_or(0, Head::frames);
-    let book = frames_in_book(engine);
-    if book > log {
-        return Err(StartError::BookAhead { book, log });
+    let audit_log = frames_in_audit_log(engine);
+    if audit_log > log {
+        return Err(StartError::AuditLogAhead { audit_log, log });
     }
     // The audit log may be behind the state here: the state counts a frame before it is written,
     // and a failed write stops the node with its own error.
@@ -90,13 +90,13 @@ pub(crate) fn check_replayed<E: Engine>(
 }
 
 /// The deferred check that runs once the replay is complete.
-pub(crate) struct Replayed<E> {
+pub(crate) struct PostReplayCheck<E> {
     pub(crate) engine: Arc<E>,
     pub(crate) state: SharedState,
     pub(crate) signed: Option<MaxSigned>,
 }
 
-impl<E: Engine> Replayed<E> {
+impl<E: Engine> PostReplayCheck<E> {
     pub(crate) fn check(&self) -> Result<(), StartError> {
         let state = self.state.read();
         check_replayed(&*self.engine, &state, self.signed)
@@ -143,7 +143,7 @@ impl<E: Engine> Replayed<E> {
     }
 }
 
-fn frames_in_book<E: Engine>(engine: &E) -> u64 {
+fn frames_in_audit_log<E: Engine>(engine: &E) -> u64 {
     engine
         .segment_tail()
         .map_or(0, |tail| tail.frame_no.saturating_add(1))

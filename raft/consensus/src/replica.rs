@@ -12,7 +12,7 @@ use crate::batch::{CommandQueue, Committing};
 use crate::error::CommitError;
 use crate::members::Members;
 use crate::options::WallClock;
-use crate::state::{Progress, SharedState, look_at};
+use crate::state::{Progress, SharedState, read_shared_state};
 use crate::stored_state::StoredState;
 
 /// Timeout for applying entries up to the leader's read index.
@@ -65,7 +65,7 @@ impl Replica {
 
     /// Reads the state. This blocks apply, so copy what you need and return.
     pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look_at(&self.state, look)
+        read_shared_state(&self.state, look)
     }
 
     /// The state on disk, which also has the keys of past days.

@@ -18,7 +18,7 @@ thread_local! {
 }
 
 /// Seeds the election timeouts of this thread, so that simulations are reproducible.
-pub fn seed_chance(seed: u64) {
+pub fn seed_rng(seed: u64) {
     SEED.set(Some(seed));
 }
 
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeded_chance_repeats_and_unseeded_does_not() {
+    fn only_a_seeded_generator_is_reproducible() {
         let draws = |seed| {
             SEED.set(seed);
             let draws = [TimerRandom::draw().next(), TimerRandom::draw().next()];

@@ -19,28 +19,28 @@ use crate::backfill::Backfill;
 use crate::change;
 use crate::forward;
 use crate::members::read_index;
-use crate::options::{AskHook, ConnectHook, WallClock};
+use crate::options::{PeerRequestHandler, PeerStreamHandler, WallClock};
 use crate::peers::Peers;
-use crate::receive::{Receiver, SnapshotPieces};
+use crate::receive::{SnapshotPieces, SnapshotReceiver};
 use crate::state_machine::ConsensusCore;
-use crate::transport::{Channel, Service};
+use crate::transport::{Channel, PeerMessageHandler};
 use crate::types::{NodeId, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{self, PeerAnswer, PeerHeader, PeerRefusal, PeerRequest};
-use crate::workers::Away;
+use crate::workers::Offloader;
 
 /// Handles peer requests for one node. Clones share their state.
-pub(crate) struct Served<E: Engine> {
+pub(crate) struct PeerService<E: Engine> {
     pub(crate) raft: ConsensusCore<E>,
     pub(crate) peers: Peers,
     pub(crate) clock: WallClock,
-    pub(crate) on_ask: AskHook,
-    pub(crate) on_connect: ConnectHook,
+    pub(crate) on_ask: PeerRequestHandler,
+    pub(crate) on_connect: PeerStreamHandler,
     pub(crate) backfill: Arc<Backfill<E>>,
-    pub(crate) receiver: Receiver<E>,
-    pub(crate) away: Away,
+    pub(crate) receiver: SnapshotReceiver<E>,
+    pub(crate) away: Offloader,
 }
 
-impl<E: Engine> Clone for Served<E> {
+impl<E: Engine> Clone for PeerService<E> {
     fn clone(&self) -> Self {
         Self {
             raft: self.raft.clone(),
@@ -55,7 +55,7 @@ impl<E: Engine> Clone for Served<E> {
     }
 }
 
-impl<E: Engine> Service for Served<E> {
+impl<E: Engine> PeerMessageHandler for PeerService<E> {
     fn knows(&self, from: NodeId, key: &[u8; 32]) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -81,7 +81,7 @@ impl<E: Engine> Service for Served<E> {
     }
 }
 
-impl<E: Engine> Served<E> {
+impl<E: Engine> PeerService<E> {
     /// Decodes a message, and checks that its sender may send it.
     fn read(&self, from: NodeId, message: &Bytes) -> Result<PeerRequest, PeerRefusal> {
         let (header, request): (PeerHeader, _) =
@@ -179,7 +179,7 @@ impl<E: Engine> Served<E> {
                     send: send.clone(),
                     receive,
                 };
-                let taken = if again && self.receiver.has_settled(&meta).await {
+                let taken = if again && self.receiver.is_already_applied(&meta).await {
                     Ok(self.receiver.settled(vote))
                 } else {
                     match self.receiver.begin(from, &vote, &meta, bytes, again) {

@@ -17,18 +17,18 @@ use tollbook_storage::{Engine, EngineError};
 
 use crate::codec::{self, AppliedMark, StoredBytesError};
 use crate::fatal::{Fatal, FatalFailure};
-use crate::image::{ImageRows, Pages};
+use crate::image::{ImageChunker, ImageRows};
 use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::log_retention::Retention;
 use crate::types::{SnapshotMeta, TypeConfig};
-use crate::workers::Away;
+use crate::workers::Offloader;
 
-/// openraft's snapshot type, with [`Image`] as its content.
-pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, Image>;
+/// openraft's snapshot type, with [`SnapshotContent`] as its content.
+pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotContent>;
 
 /// A snapshot's content.
 #[derive(Debug)]
-pub(crate) enum Image {
+pub(crate) enum SnapshotContent {
     /// This node's state, for a peer.
     Copy(StateCopy),
     /// No content: only the snapshot's log position was needed.
@@ -44,12 +44,12 @@ pub(crate) struct SnapshotBuilder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    type SnapshotData = Image;
+    type SnapshotData = SnapshotContent;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         Ok(Snapshot {
             meta: self.meta.clone(),
-            snapshot: Image::Later,
+            snapshot: SnapshotContent::Later,
         })
     }
 }
@@ -82,7 +82,7 @@ impl StateCopy {
     /// calls this, so no entry is applied meanwhile.
     pub(crate) async fn begin<E: Engine>(
         engine: &Arc<E>,
-        away: &Away,
+        away: &Offloader,
         fatal: &Fatal,
         hold: Retention,
     ) -> io::Result<(Self, AppliedMark)> {
@@ -137,7 +137,7 @@ async fn read_out<E: Engine>(
     let Some(mut ask) = asked.recv().await else {
         return Ok(());
     };
-    let mut pages = Pages::new(view, &mark, SNAPSHOT_PIECE_BYTES)?;
+    let mut pages = ImageChunker::new(view, &mark, SNAPSHOT_PIECE_BYTES)?;
     loop {
         let part = SnapshotChunk {
             total: pages.bytes(),

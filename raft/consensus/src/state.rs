@@ -17,6 +17,6 @@ pub struct Progress {
 }
 
 /// Reads the state under its lock, which blocks apply.
-pub(crate) fn look_at<T>(state: &SharedState, look: impl FnOnce(&State) -> T) -> T {
+pub(crate) fn read_shared_state<T>(state: &SharedState, look: impl FnOnce(&State) -> T) -> T {
     look(&state.read())
 }

@@ -14,11 +14,11 @@ use tokio::sync::watch;
 
 use tollbook_audit::frame::Frame;
 use tollbook_state::codec::{CodecError, decode_place};
-use tollbook_state::command::{BatchId, Micros, SPEAKS};
+use tollbook_state::command::{BatchId, MAX_CLUSTER_VERSION, Micros};
 use tollbook_state::{
     Effects, EntryMeta, Member, MemberRole, Membership, Payload, Rejection, State,
 };
-use tollbook_storage::{Engine, MetaKey, SegmentFrame, Wrote};
+use tollbook_storage::{Engine, FrameWriteResult, MetaKey, SegmentFrame};
 
 use crate::backfill::{self, head_place};
 use crate::codec::{self, AppliedMark};
@@ -26,10 +26,12 @@ use crate::error::StartError;
 use crate::fatal::{Fatal, FatalFailure};
 use crate::limits::SYNC_SEGMENTS_BYTES;
 use crate::log_retention::RetainedEntries;
-use crate::options::{FrameHook, Replay};
+use crate::options::{FlushPolicy, FrameHook};
 use crate::payloads::SnapshotCount;
-use crate::persist_requests::{PendingSeal, WantedCheckpoints};
-use crate::snapshot::{Image, Snapshot, SnapshotBuilder, StagedSnapshot, StateCopy, is_at};
+use crate::persist_requests::{PendingSeal, PersistRequests};
+use crate::snapshot::{
+    Snapshot, SnapshotBuilder, SnapshotContent, StagedSnapshot, StateCopy, is_at,
+};
 use crate::state::{Progress, SharedState};
 use crate::stats::{StatCounters, add};
 use crate::stored_state::memory_rows;
@@ -38,18 +40,18 @@ use crate::types::{
     TypeConfig,
 };
 use crate::waiters::Waiters;
-use crate::workers::Away;
+use crate::workers::Offloader;
 
 /// The state machine's notification channels and dependencies.
-pub(crate) struct Outlets {
+pub(crate) struct StateMachineOutputs {
     pub(crate) waiters: Waiters,
     pub(crate) progress: watch::Sender<Progress>,
     /// Separate from `progress`, so that watchers of changes are not woken by every call.
     pub(crate) changes: watch::Sender<u64>,
-    pub(crate) wanted: watch::Sender<WantedCheckpoints>,
+    pub(crate) wanted: watch::Sender<PersistRequests>,
     pub(crate) on_frames: Option<FrameHook>,
-    pub(crate) replay: Replay,
-    pub(crate) away: Away,
+    pub(crate) replay: FlushPolicy,
+    pub(crate) away: Offloader,
     pub(crate) held: RetainedEntries,
     pub(crate) counters: Arc<StatCounters>,
     pub(crate) fatal: Fatal,
@@ -69,7 +71,7 @@ pub(crate) struct StateMachine<E> {
     /// Whether openraft has built or installed a snapshot.
     snapshot: bool,
     installed: SnapshotCount,
-    outlets: Outlets,
+    outlets: StateMachineOutputs,
     unflushed: Unflushed,
 }
 
@@ -83,14 +85,14 @@ struct Unflushed {
 
 impl<E: Engine> StateMachine<E> {
     /// Loads the stored state from the engine.
-    pub(crate) fn open(engine: Arc<E>, outlets: Outlets) -> Result<Self, StartError> {
+    pub(crate) fn open(engine: Arc<E>, outlets: StateMachineOutputs) -> Result<Self, StartError> {
         let applied = engine.applied().map_err(FatalFailure::from)?;
         let mark = applied
             .map(|applied| codec::decode_mark(&applied.mark))
             .transpose()
             .map_err(FatalFailure::from)?;
         let state = load(mark.as_ref(), &*engine)?;
-        backfill::settle_head(&*engine, state.head()).map_err(FatalFailure::from)?;
+        backfill::resolve_staged_head(&*engine, state.head()).map_err(FatalFailure::from)?;
         if let Some(mark) = &mark {
             outlets.counters.flushed(mark.applied.index);
         }
@@ -174,7 +176,7 @@ impl<E: Engine> StateMachine<E> {
         if version <= self.version {
             return Ok(());
         }
-        if version > SPEAKS {
+        if version > MAX_CLUSTER_VERSION {
             return Err(self.failed(FatalFailure::Newer { index }));
         }
         let stamp = u32::from(version).to_be_bytes();
@@ -207,8 +209,8 @@ impl<E: Engine> StateMachine<E> {
                 bytes: &frame.bytes,
             });
             match wrote.map_err(|error| self.failed(error))? {
-                Wrote::Compared => add(&self.outlets.counters.frames_compared, 1),
-                Wrote::Written => {
+                FrameWriteResult::Compared => add(&self.outlets.counters.frames_compared, 1),
+                FrameWriteResult::Written => {
                     add(&self.outlets.counters.frames_written, 1);
                     written += frame.bytes.len() as u64;
                 }
@@ -264,7 +266,7 @@ impl<E: Engine> StateMachine<E> {
     }
 
     fn tell(&self, entry: &LogEntry, place: Option<BatchId>, effects: Effects) {
-        let Outlets {
+        let StateMachineOutputs {
             waiters,
             progress,
             changes,
@@ -295,10 +297,10 @@ impl<E: Engine> StateMachine<E> {
     }
 
     /// Stages the image if necessary, which is the case for a copy that bypassed the network.
-    async fn staged(&self, image: Image) -> io::Result<StagedSnapshot> {
+    async fn staged(&self, image: SnapshotContent) -> io::Result<StagedSnapshot> {
         match image {
-            Image::Staged(staged) => Ok(*staged),
-            Image::Copy(copy) => {
+            SnapshotContent::Staged(staged) => Ok(*staged),
+            SnapshotContent::Copy(copy) => {
                 let pieces = copy.pieces().await;
                 let pieces = pieces.ok_or_else(|| io::Error::other("the copy ended"))?;
                 let engine = Arc::clone(&self.engine);
@@ -310,7 +312,7 @@ impl<E: Engine> StateMachine<E> {
                 let staged = staged.ok_or_else(|| io::Error::other("the copy was not read"))?;
                 staged.map_err(io::Error::other)
             }
-            Image::Later => Err(io::Error::other("a snapshot without content")),
+            SnapshotContent::Later => Err(io::Error::other("a snapshot without content")),
         }
     }
 
@@ -325,7 +327,7 @@ impl<E: Engine> StateMachine<E> {
 }
 
 impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
-    type SnapshotData = Image;
+    type SnapshotData = SnapshotContent;
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
@@ -365,7 +367,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        image: Image,
+        image: SnapshotContent,
     ) -> Result<(), io::Error> {
         self.outlets.fatal.check()?;
         let StagedSnapshot {
@@ -394,7 +396,8 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         adopted.map_err(|error| self.failed(error))?;
         // A crash here leaves the new state with its open segment still staged. The next start
         // adopts the segment, and openraft then purges the Raft log up to the snapshot.
-        backfill::settle_head(&*self.engine, state.head()).map_err(|error| self.failed(error))?;
+        backfill::resolve_staged_head(&*self.engine, state.head())
+            .map_err(|error| self.failed(error))?;
         let old = {
             let mut shared = self.state.write();
             self.installed.fetch_add(1, Ordering::Relaxed);
@@ -415,7 +418,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         let Some(mark) = self.mark.as_ref().filter(|_| self.snapshot) else {
             return Ok(None);
         };
-        let Outlets {
+        let StateMachineOutputs {
             away, fatal, held, ..
         } = &self.outlets;
         let hold = held.behind(mark.applied.index);
@@ -423,7 +426,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         assert_eq!(copied, *mark, "nothing is applied meanwhile");
         Ok(Some(Snapshot {
             meta: self.snapshot_meta(),
-            snapshot: Image::Copy(copy),
+            snapshot: SnapshotContent::Copy(copy),
         }))
     }
 }

@@ -10,17 +10,17 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
-use tollbook_state::command::SPEAKS;
+use tollbook_state::command::MAX_CLUSTER_VERSION;
 use tollbook_storage::{Disk, Engine, FORMAT, Memory};
 
 use crate::fatal::Fatal;
 use crate::flusher;
 use crate::log_retention::RetainedEntries;
 use crate::log_store::LogStore;
-use crate::options::Replay;
-use crate::persist_requests::WantedCheckpoints;
+use crate::options::FlushPolicy;
+use crate::persist_requests::PersistRequests;
 use crate::state::Progress;
-use crate::state_machine::{Outlets, StateMachine};
+use crate::state_machine::{StateMachine, StateMachineOutputs};
 use crate::stats::StatCounters;
 use crate::types::TypeConfig;
 use crate::waiters::Waiters;
@@ -37,8 +37,8 @@ pub(crate) fn runtime() -> Runtime {
 
 /// A data directory is stamped with the cluster version, so both constants must agree.
 #[test]
-fn a_program_opens_the_directories_of_all_versions_that_it_speaks() {
-    assert_eq!(FORMAT, u32::from(SPEAKS));
+fn the_storage_format_matches_the_highest_cluster_version() {
+    assert_eq!(FORMAT, u32::from(MAX_CLUSTER_VERSION));
 }
 
 struct Build<G, F>(F, std::marker::PhantomData<fn() -> G>);
@@ -52,13 +52,13 @@ pub(crate) fn stores<E: Engine>(engine: E) -> Stores<E> {
     let counted = Arc::clone(&counters);
     let (flusher, syncing) = flusher::start(Arc::clone(&engine), fatal.clone(), counted);
     drop(TaskTracker::new().spawn(syncing));
-    let outlets = Outlets {
+    let outlets = StateMachineOutputs {
         waiters: Waiters::new(1, 1),
         progress: watch::channel(Progress::default()).0,
         changes: watch::channel(0).0,
-        wanted: watch::channel(WantedCheckpoints::default()).0,
+        wanted: watch::channel(PersistRequests::default()).0,
         on_frames: None,
-        replay: Replay::default(),
+        replay: FlushPolicy::default(),
         away: Workers::as_tasks().away(),
         held: RetainedEntries::default(),
         counters,
@@ -82,7 +82,7 @@ where
 }
 
 #[test]
-fn the_twin_passes_the_store_suite() {
+fn the_memory_engine_passes_the_store_suite() {
     let build = Build(
         || ((), Memory::open(&Disk::new()).unwrap()),
         std::marker::PhantomData,
@@ -207,13 +207,13 @@ fn first_entries() -> Vec<crate::types::LogEntry> {
 
 /// A node that installs a snapshot has the sender's state, also after reopening.
 #[test]
-fn an_installed_snapshot_is_the_state_it_was_made_of() {
+fn an_installed_snapshot_equals_the_senders_state() {
     use futures_util::stream;
     use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
     use tollbook_storage::Crash;
 
     use crate::backfill::tests::fetch_head;
-    use crate::snapshot::{Image, StageError, StagedSnapshot};
+    use crate::snapshot::{SnapshotContent, StageError, StagedSnapshot};
 
     let digest = |machine: &StateMachine<Memory>| machine.state().read().digest();
     let (disk, from_disk) = (Disk::new(), Disk::new());
@@ -230,24 +230,24 @@ fn an_installed_snapshot_is_the_state_it_was_made_of() {
 
         let (_log, mut to) = stores(Memory::open(&disk).unwrap());
         let before = digest(&to);
-        let Image::Copy(copy) = snapshot.snapshot else {
+        let SnapshotContent::Copy(copy) = snapshot.snapshot else {
             panic!("no content")
         };
         let pieces = copy.pieces().await.unwrap();
         let image = |pieces| {
             let staged = StagedSnapshot::new(&Memory::open(&disk).unwrap(), pieces);
-            staged.map(|staged| Image::Staged(Box::new(staged)))
+            staged.map(|staged| SnapshotContent::Staged(Box::new(staged)))
         };
         let cut = pieces.concat();
         let cut = Bytes::copy_from_slice(&cut[..cut.len() - 1]);
         assert!(matches!(image(vec![cut]), Err(StageError::Unfit)));
-        to.install_snapshot(&snapshot.meta, Image::Later)
+        to.install_snapshot(&snapshot.meta, SnapshotContent::Later)
             .await
             .unwrap_err();
         assert_eq!(digest(&to), before);
 
         // The open segment has not been fetched yet.
-        to.install_snapshot(&snapshot.meta, Image::Copy(copy.clone()))
+        to.install_snapshot(&snapshot.meta, SnapshotContent::Copy(copy.clone()))
             .await
             .unwrap_err();
         assert_eq!(digest(&to), before);
@@ -256,7 +256,7 @@ fn an_installed_snapshot_is_the_state_it_was_made_of() {
         let (source, target) = (Memory::open(&from_disk), Memory::open(&disk));
         let (source, target) = (source.unwrap(), target.unwrap());
         fetch_head(source, target, &head).await.unwrap();
-        to.install_snapshot(&snapshot.meta, Image::Copy(copy))
+        to.install_snapshot(&snapshot.meta, SnapshotContent::Copy(copy))
             .await
             .unwrap();
         assert_eq!(digest(&to), digest(&from));

@@ -10,13 +10,13 @@ use tokio::sync::mpsc;
 
 use crate::types::{NodeId, Peer};
 
-/// Sends messages to peers, and passes their messages to a [`Service`].
+/// Sends messages to peers, and passes their messages to a [`PeerMessageHandler`].
 ///
 /// A failed message may still have arrived. A call never delivers its message twice, or to the
 /// wrong node: the transport authenticates each peer.
 pub trait PeerTransport: Send + Sync + 'static {
     /// Starts passing peers' messages and streams to `service`. Called once, on the node's runtime.
-    fn serve(&self, service: Arc<dyn Service>);
+    fn serve(&self, service: Arc<dyn PeerMessageHandler>);
 
     /// Sends one message and returns its response. Fails after `within` at the latest.
     fn call(
@@ -41,7 +41,7 @@ pub trait PeerTransport: Send + Sync + 'static {
 }
 
 /// Handles messages and streams from peers.
-pub trait Service: Send + Sync + 'static {
+pub trait PeerMessageHandler: Send + Sync + 'static {
     /// Whether to accept a node that has proved possession of `key`. A certificate from the CA is
     /// not enough, because a removed node once had the CA's key.
     fn knows(&self, from: NodeId, key: &[u8; 32]) -> bool;
@@ -110,7 +110,7 @@ pub enum LinkError {
 pub struct NoPeers;
 
 impl PeerTransport for NoPeers {
-    fn serve(&self, _service: Arc<dyn Service>) {}
+    fn serve(&self, _service: Arc<dyn PeerMessageHandler>) {}
 
     fn call(
         &self,

@@ -19,12 +19,12 @@ pub(crate) type ResultSender = oneshot::Sender<Result<CommandResult, CommitError
 pub(crate) struct Waiters {
     node: u32,
     boot: u64,
-    batches: Arc<Mutex<BTreeMap<u64, Waiting>>>,
+    batches: Arc<Mutex<BTreeMap<u64, PendingBatch>>>,
 }
 
 /// An in-flight batch.
 #[derive(Debug)]
-struct Waiting {
+struct PendingBatch {
     answers: Vec<ResultSender>,
     /// Dropped when the batch completes, with any result.
     _settled: oneshot::Sender<()>,
@@ -51,7 +51,7 @@ impl Waiters {
     /// returned channel closes when the batch completes.
     pub(crate) fn wait(&self, sequence: u64, answers: Vec<ResultSender>) -> oneshot::Receiver<()> {
         let (settled, is_settled) = oneshot::channel();
-        let waiting = Waiting {
+        let waiting = PendingBatch {
             answers,
             _settled: settled,
         };
@@ -91,7 +91,7 @@ impl Waiters {
             .for_each(|answer| fail(answer, error));
     }
 
-    fn take(&self, place: BatchId) -> Option<Waiting> {
+    fn take(&self, place: BatchId) -> Option<PendingBatch> {
         let ours = (place.node, place.boot) == (self.node, self.boot);
         if ours {
             self.batches.lock().remove(&place.sequence)

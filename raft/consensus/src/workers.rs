@@ -13,12 +13,12 @@ use crate::fatal::{Fatal, FatalFailure};
 /// Runs work that would block consensus: on blocking threads, or inline and in tasks if the engine
 /// never blocks. Clones share their tasks.
 #[derive(Clone, Debug)]
-pub(crate) struct Away {
+pub(crate) struct Offloader {
     tasks: TaskTracker,
     threads: bool,
 }
 
-impl Away {
+impl Offloader {
     /// Runs `work` and returns its result, or `None` if it panicked.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
@@ -66,8 +66,8 @@ impl Workers {
     }
 
     /// A handle for offloading work while the node runs.
-    pub(crate) fn away(&self) -> Away {
-        Away {
+    pub(crate) fn away(&self) -> Offloader {
+        Offloader {
             tasks: self.tasks.clone(),
             threads: self.threads.is_some(),
         }

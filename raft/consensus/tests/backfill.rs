@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tollbook_audit::head::{FrameOrigin, Head};
 use tollbook_audit::record::Micros;
 use tollbook_audit::{Frame, next_frame};
-use tollbook_raft::backfill::{Backfill, Fetch, FetchError, Reach, answer, limits};
+use tollbook_raft::backfill::{Backfill, BackfillProgress, Fetch, FetchError, answer, limits};
 use tollbook_storage::{Crash, Disk, Engine, EngineError, Memory, SegmentFrame};
 
 /// `SplitMix64`.
@@ -208,7 +208,7 @@ async fn install(
 }
 
 /// Runs backfill until the audit log is complete, or a minute has passed.
-async fn fill(backfill: &Backfill<Memory>) -> Result<Reach, EngineError> {
+async fn fill(backfill: &Backfill<Memory>) -> Result<BackfillProgress, EngineError> {
     let mut reach = backfill.reach();
     let stop = CancellationToken::new();
     tokio::select! {
@@ -239,7 +239,7 @@ fn two_hundred_segments_come_newest_first_and_byte_for_byte() {
         assert!(!before.whole);
         assert_eq!((before.from, before.bytes_missing), (segment, None));
         let reach = fill(&backfill).await.unwrap();
-        let whole = Reach {
+        let whole = BackfillProgress {
             whole: true,
             from: 0,
             bytes_missing: Some(0),
@@ -255,7 +255,7 @@ fn two_hundred_segments_come_newest_first_and_byte_for_byte() {
 }
 
 #[test]
-fn what_the_cluster_has_pruned_is_not_missed() {
+fn pruned_segments_are_not_backfilled() {
     let log = Log::new(1, 20);
     let source = log.whole();
     let segments = source.disk.segments();
@@ -360,7 +360,7 @@ fn whole_frames(bytes: &[u8]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_peer_that_lies_puts_nothing_into_the_book() {
+fn a_lying_peer_cannot_change_the_audit_log() {
     let log = Log::new(2, 12);
     let source = log.whole();
     let segments = source.disk.segments();
@@ -382,7 +382,10 @@ fn a_peer_that_lies_puts_nothing_into_the_book() {
             let backfill = alone.backfill(&machine, FAST);
             install(&backfill, &machine.engine, log.head(count)).await
         });
-        assert!(matches!(refused, Err(FetchError::Nobody { .. })), "{name}");
+        assert!(
+            matches!(refused, Err(FetchError::NoSource { .. })),
+            "{name}"
+        );
         assert!(machine.disk.segments().is_empty(), "{name}");
 
         let with_honest = Network::of([lie, honest(&source)]);
@@ -407,7 +410,7 @@ fn a_peer_that_lies_puts_nothing_into_the_book() {
 }
 
 #[test]
-fn a_restart_goes_on_at_the_segment_that_it_was_at() {
+fn backfill_resumes_at_the_current_segment_after_a_restart() {
     let log = Log::new(4, 12);
     let source = log.whole();
     let count = log.0.len();
@@ -451,7 +454,7 @@ fn a_restart_goes_on_at_the_segment_that_it_was_at() {
 }
 
 #[test]
-fn a_frame_of_ours_that_differs_ends_the_node() {
+fn a_conflicting_local_frame_stops_the_node() {
     let log = Log::new(5, 12);
     let source = log.whole();
     let machine = Machine::new();
@@ -538,7 +541,7 @@ fn a_node_that_lags_fetches_what_it_lacks_of_the_open_segment() {
 }
 
 #[test]
-fn two_peers_with_holes_fill_one_book_and_nobody_is_blamed() {
+fn two_peers_with_different_gaps_supply_a_complete_audit_log() {
     let log = Log::new(8, 30);
     let source = log.whole();
     let segments = source.disk.segments();

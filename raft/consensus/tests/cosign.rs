@@ -63,7 +63,7 @@ async fn a_lone_voter_signs_and_cosigns_by_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_member_keeps_the_note_of_a_majority() {
+async fn every_member_stores_the_checkpoint_that_a_majority_signed() {
     for voters in [3, 5] {
         let mut world = World::new(voters, 2);
         world.learner(voters + 1);
@@ -123,7 +123,7 @@ async fn without_a_majority_nothing_is_kept_and_a_later_size_covers_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_size_of_a_quiet_cluster_gets_its_note_when_voters_are_back() {
+async fn an_idle_clusters_last_size_is_signed_when_voters_return() {
     let world = World::new(3, 5);
     world.down([2, 3]);
     world.seal_all(5);
@@ -210,7 +210,7 @@ async fn a_leader_that_the_majority_contradicts_signs_no_more_and_the_others_go_
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_a_third_is_away_two_that_differ_stop_neither() {
+async fn two_nodes_that_disagree_stop_neither_while_the_third_is_down() {
     let world = World::new(3, 23);
     world.down([3]);
     world.seal(1, 5, wrong_root(5));
@@ -229,7 +229,7 @@ async fn while_a_third_is_away_two_that_differ_stop_neither() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_note_that_contradicts_what_a_node_has_is_kept_as_evidence() {
+async fn a_conflicting_checkpoint_is_stored_as_evidence() {
     let world = World::new(3, 8);
     world.seal(2, 5, wrong_root(5));
     let note = cosigned_note(5, [1, 3]);
@@ -241,7 +241,7 @@ async fn a_note_that_contradicts_what_a_node_has_is_kept_as_evidence() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_book_changes_under_it_signs_no_more() {
+async fn a_node_whose_audit_log_changes_stops_signing() {
     let world = World::new(1, 9);
     world.seal(1, 5, root(5));
     world.kept(1, 5).await;
@@ -256,7 +256,7 @@ async fn a_node_whose_book_changes_under_it_signs_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_lags_signs_when_its_book_gets_there() {
+async fn a_lagging_node_signs_once_its_audit_log_reaches_the_size() {
     let world = World::new(3, 10);
     world.down([3]);
     world.seal(1, 5, root(5));
@@ -286,7 +286,7 @@ async fn a_node_that_lags_signs_when_its_book_gets_there() {
 
 /// Its state came from another node, so it cosigns only after a majority has confirmed its root.
 #[tokio::test(start_paused = true)]
-async fn a_node_with_a_hole_cosigns_once_a_note_that_counts_agrees_with_it() {
+async fn a_node_with_a_gap_cosigns_once_a_majority_confirms_its_root() {
     let mut world = World::new(3, 22);
     world.crash(3);
     world.holes.insert(3, 6);
@@ -307,7 +307,7 @@ async fn a_node_with_a_hole_cosigns_once_a_note_that_counts_agrees_with_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_with_a_hole_that_leads_gets_a_note_from_the_others_alone() {
+async fn a_leader_with_a_gap_collects_cosignatures_only_from_the_others() {
     let mut world = World::new(3, 23);
     world.crash(2);
     world.holes.insert(2, 13);
@@ -321,7 +321,7 @@ async fn a_node_with_a_hole_that_leads_gets_a_note_from_the_others_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_note_that_comes_early_is_kept_once_the_book_gets_there() {
+async fn an_early_checkpoint_is_stored_once_the_audit_log_reaches_it() {
     let world = World::new(3, 11);
     world.seal(1, 5, root(5));
     world.seal(2, 5, root(5));
@@ -351,7 +351,7 @@ async fn a_note_that_comes_early_is_kept_once_the_book_gets_there() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_restart_the_notebook_alone_holds_the_promise() {
+async fn a_promise_survives_a_restart() {
     let mut world = World::new(3, 12);
     world.seal_all(20);
     world.kept(2, 20).await;
@@ -382,7 +382,7 @@ async fn after_a_restart_the_notebook_alone_holds_the_promise() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_leader_signs_nothing_that_it_has_promised_past() {
+async fn a_restarted_leader_signs_no_size_below_its_promise() {
     let mut world = World::new(1, 13);
     world.seal_all(20);
     world.kept(1, 20).await;
@@ -401,7 +401,7 @@ async fn a_restarted_leader_signs_nothing_that_it_has_promised_past() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_questions_and_notes_again_change_nothing() {
+async fn repeated_old_requests_change_nothing() {
     let world = World::new(3, 14);
     for size in [5, 9] {
         world.seal_all(size);
@@ -429,7 +429,7 @@ async fn old_questions_and_notes_again_change_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_forged_is_refused_and_not_kept() {
+async fn forged_checkpoints_are_rejected_and_not_stored() {
     let world = World::new(3, 15);
     world.down([1]);
     world.seal_all(5);
@@ -542,7 +542,7 @@ async fn while_a_round_runs_only_the_newest_size_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_note_from_another_leader_ends_the_round_and_the_newer_size_goes_next() {
+async fn a_checkpoint_from_another_leader_ends_the_round_and_starts_the_next() {
     let world = World::new(3, 21);
     // The other nodes have reached neither size, so the round waits for them.
     world.seal(1, 5, root(5));
@@ -562,7 +562,7 @@ async fn a_note_from_another_leader_ends_the_round_and_the_newer_size_goes_next(
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_is_promised_for_who_no_longer_waits() {
+async fn an_abandoned_request_causes_no_promise() {
     let world = World::new(3, 22);
     world.down([1]);
     let question = message(COSIGN, &signed_note(5));
@@ -575,7 +575,7 @@ async fn nobody_is_promised_for_who_no_longer_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_notebook_that_fails_ends_all_signing() {
+async fn a_failing_signing_store_stops_all_signing() {
     let mut world = World::new(3, 19);
     world.disks[&2].look().fails = true;
     world.seal_all(5);
@@ -589,7 +589,7 @@ async fn a_notebook_that_fails_ends_all_signing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_ends_with_the_feed_of_sealed_sizes() {
+async fn the_cosigner_stops_when_the_seal_channel_closes() {
     let mut world = World::new(1, 20);
     world.seal_all(5);
     world.kept(1, 5).await;
@@ -603,7 +603,7 @@ async fn it_ends_with_the_feed_of_sealed_sizes() {
 
 /// The model of a node's audit log in a schedule.
 #[derive(Clone, Copy, Debug, Default)]
-struct Book {
+struct AuditLog {
     /// How many of the cluster's sizes it has sealed.
     sealed: usize,
     /// The first size at which its roots are wrong.
@@ -618,20 +618,20 @@ async fn schedule(seed: u64, wrong: bool) {
     let mut world = World::new(voters, chance.below(u64::MAX));
     world.network(chance.below(800), 2 + chance.below(20));
     let mut sizes = vec![3];
-    let mut books = vec![Book::default(); usize::try_from(voters).unwrap() + 1];
+    let mut audit_logs = vec![AuditLog::default(); usize::try_from(voters).unwrap() + 1];
     for disk in world.disks.values() {
         disk.look().slow_ms = chance.below(300);
     }
     for _ in 0..40 {
         let node = 1 + chance.below(voters);
-        let book = &mut books[usize::try_from(node).unwrap()];
+        let audit_log = &mut audit_logs[usize::try_from(node).unwrap()];
         match chance.below(10) {
             0 | 1 => sizes.push(sizes[sizes.len() - 1] + 1 + chance.below(5)),
             2..=5 => {
                 // The node's audit log advances, and may skip intermediate seals.
-                let left = sizes.len() - book.sealed;
-                book.sealed += usize::try_from(chance.below(1 + left as u64)).unwrap();
-                seal(&world, node, book, &sizes);
+                let left = sizes.len() - audit_log.sealed;
+                audit_log.sealed += usize::try_from(chance.below(1 + left as u64)).unwrap();
+                seal(&world, node, audit_log, &sizes);
             }
             6 => world.lead((0..chance.below(3)).map(|_| 1 + chance.below(voters))),
             7 => world.down((0..chance.below(3)).map(|_| 1 + chance.below(voters))),
@@ -639,12 +639,13 @@ async fn schedule(seed: u64, wrong: bool) {
                 world.crash(node);
                 world.start(node);
                 // The replay may start earlier, and may produce a different audit log.
-                book.sealed -= usize::try_from(chance.below(1 + book.sealed as u64)).unwrap();
+                audit_log.sealed -=
+                    usize::try_from(chance.below(1 + audit_log.sealed as u64)).unwrap();
                 if wrong {
                     let from = sizes[usize::try_from(chance.below(sizes.len() as u64)).unwrap()];
-                    book.wrong_from = chance.one_in(2).then_some(from);
+                    audit_log.wrong_from = chance.one_in(2).then_some(from);
                 }
-                seal(&world, node, book, &sizes);
+                seal(&world, node, audit_log, &sizes);
             }
             _ => {
                 let sent = world.sent();
@@ -674,9 +675,9 @@ async fn schedule(seed: u64, wrong: bool) {
     world.check();
 }
 
-fn seal(world: &World, node: NodeId, book: &Book, sizes: &[u64]) {
-    if let Some(size) = book.sealed.checked_sub(1).map(|at| sizes[at]) {
-        let is_wrong = book.wrong_from.is_some_and(|from| size >= from);
+fn seal(world: &World, node: NodeId, audit_log: &AuditLog, sizes: &[u64]) {
+    if let Some(size) = audit_log.sealed.checked_sub(1).map(|at| sizes[at]) {
+        let is_wrong = audit_log.wrong_from.is_some_and(|from| size >= from);
         let root = if is_wrong {
             wrong_root(size)
         } else {

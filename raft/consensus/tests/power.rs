@@ -35,7 +35,7 @@ fn nothing_acknowledged_is_lost_whichever_write_is_the_last() {
                 Outcome::Orderly,
                 "step {step}, {crash:?}, after {first:?}"
             );
-            machine.check_book();
+            machine.check_audit_log();
             let Exercised {
                 state_flushes,
                 frames_compared,
@@ -68,15 +68,15 @@ proptest! {
             machine.crash(power.map_or(Crash::Process, |seed| Crash::Power { seed }));
         }
         prop_assert_eq!(machine.live(), Outcome::Orderly);
-        machine.check_book();
+        machine.check_audit_log();
     }
 }
 
 /// Submits more commands than the queue holds before the node can take any. The excess fails with
 /// `QueueFull`, and each accepted command is committed once.
 #[test]
-fn a_full_queue_refuses_and_serves_what_it_took() {
+fn a_full_queue_rejects_the_excess_and_commits_the_rest() {
     let mut machine = Machine::new();
     assert_eq!(machine.flood(), Outcome::Orderly);
-    machine.check_book();
+    machine.check_audit_log();
 }

@@ -18,21 +18,21 @@ use tollbook_storage::{Crash, Disk, EngineError, Memory};
 use self::common::{Machine, Outcome};
 
 #[test]
-fn another_log_s_book_under_a_flushed_state_is_refused() {
+fn a_foreign_audit_log_under_a_flushed_state_is_rejected() {
     let mut machine = Machine::new();
     assert_eq!(machine.live(), Outcome::Orderly);
     let mut other = Machine::at(5);
     assert_eq!(other.live(), Outcome::Orderly);
-    machine.take_book_of(&other);
+    machine.take_audit_log_of(&other);
     let refused = machine.start_error(machine.signed());
     assert!(
-        matches!(refused, StartError::BookDiffers { .. }),
+        matches!(refused, StartError::AuditLogDiffers { .. }),
         "{refused:?}"
     );
 }
 
 #[test]
-fn a_frame_that_the_replay_makes_otherwise_is_refused() {
+fn a_frame_that_differs_from_its_replay_is_rejected() {
     // Crash before the first flush, so that the replay recreates every frame.
     let step = 20;
     let mut machine = Machine::new();
@@ -40,7 +40,7 @@ fn a_frame_that_the_replay_makes_otherwise_is_refused() {
     machine.crash(Crash::Process);
     let mut other = Machine::at(5);
     assert_eq!(other.live_until(step), Outcome::Died);
-    machine.take_book_of(&other);
+    machine.take_audit_log_of(&other);
     let refused = machine.start_error(None);
     let StartError::Failure(FatalFailure::Engine(EngineError::FrameDiffers {
         segment: 0,
@@ -52,20 +52,20 @@ fn a_frame_that_the_replay_makes_otherwise_is_refused() {
 }
 
 #[test]
-fn a_book_longer_than_its_log_is_refused() {
+fn an_audit_log_ahead_of_the_raft_log_is_rejected() {
     let mut machine = Machine::new();
     let mut longer = Machine::new();
     assert_eq!(machine.live(), Outcome::Orderly);
     assert_eq!(longer.live(), Outcome::Orderly);
     assert_eq!(longer.live(), Outcome::Orderly);
     let before = machine.frames();
-    machine.take_book_of(&longer);
+    machine.take_audit_log_of(&longer);
     let refused = machine.start_error(machine.signed());
-    let StartError::BookAhead { book, log } = refused else {
+    let StartError::AuditLogAhead { audit_log, log } = refused else {
         panic!("{refused:?}")
     };
     // One frame more than before: the next leader's.
-    assert_eq!((book, log), (longer.frames(), before + 1));
+    assert_eq!((audit_log, log), (longer.frames(), before + 1));
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_disk_that_lost_its_log_is_refused() {
 
 /// A panic while applying an entry calls the failure hook, and leaves no caller waiting.
 #[test]
-fn a_panic_in_apply_ends_the_node_and_lets_all_go() {
+fn a_panic_in_apply_stops_the_node_and_fails_all_waiting_commits() {
     let told = Arc::new(Mutex::new(Vec::new()));
     let mut options = ClusterOptions::new(1, 1, Arc::new(|| Micros(1_700_000_000_000_000)));
     let tell = Arc::clone(&told);
@@ -135,7 +135,9 @@ fn a_panic_in_apply_ends_the_node_and_lets_all_go() {
     let runtime = common::runtime();
     runtime.block_on(async {
         let memory = Memory::open(&Disk::new()).unwrap();
-        let (cluster, node) = Cluster::start_here(options, memory).await.unwrap();
+        let (cluster, node) = Cluster::start_on_current_runtime(options, memory)
+            .await
+            .unwrap();
         let node = runtime.spawn(node);
         let genesis = Command::Genesis(genesis);
         let waiting = [cluster.commit(&genesis), cluster.commit(&Command::Seal)];

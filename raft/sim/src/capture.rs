@@ -5,7 +5,7 @@ use tollbook_state::command::{
     CallId, Captured, Ciphertext, Command, IntentField, IntentFrom, OutcomeField,
 };
 
-use crate::book::call_text;
+use crate::audit_log::call_text;
 
 /// The payload for a call's record of this kind.
 pub(crate) fn ciphertext(call: &str, kind: &str) -> Vec<u8> {

@@ -17,15 +17,17 @@ use tollbook_audit::note::LogKey;
 use tollbook_raft::{
     Cluster, ClusterView, CommitError, CosignOptions, MemberChange, Peer, WallClock, cosigner,
 };
-use tollbook_state::command::{CallId, Command, GrantId, Micros, PAYLOADS, SPEAKS, VAULT};
-use tollbook_state::{CommandResult, Grant, Sealed, State};
+use tollbook_state::command::{
+    CallId, Command, GrantId, MAX_CLUSTER_VERSION, Micros, PAYLOADS, VAULT,
+};
+use tollbook_state::{CommandResult, Grant, State, TreeHead};
 use tollbook_storage::Disk;
 
 use crate::capture::with_payloads;
 use crate::history::History;
-use crate::invariants::{Healing, Witness};
+use crate::invariants::{Healing, InvariantMonitor};
 use crate::rng::Rng;
-use crate::signer::{Desk, Signatures, node_key};
+use crate::signer::{CosignerSlot, SimSigningStore, node_key};
 use crate::trace::Trace;
 use crate::workload::{self, LAST_GRANT};
 
@@ -38,14 +40,14 @@ const SETTLE_US: u64 = 5_000_000;
 
 /// ID counters shared by all nodes, so that IDs are unique.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Numbers {
+pub(crate) struct IdCounters {
     calls: Arc<AtomicU64>,
     grants: Arc<AtomicU64>,
     /// Only in runs whose grants get further servers.
     parts: Option<Arc<AtomicU64>>,
 }
 
-impl Numbers {
+impl IdCounters {
     /// One run in seven uses grant parts. No seed in `seeds/` does, so those still reproduce their
     /// faults.
     pub(crate) fn of(seed: u64) -> Self {
@@ -91,15 +93,15 @@ pub(crate) struct Gateway {
     pub(crate) disk: Disk,
     pub(crate) history: History,
     pub(crate) trace: Trace,
-    pub(crate) witness: Witness,
-    pub(crate) numbers: Numbers,
-    pub(crate) signatures: Signatures,
+    pub(crate) witness: InvariantMonitor,
+    pub(crate) numbers: IdCounters,
+    pub(crate) signatures: SimSigningStore,
     pub(crate) key: Arc<LogKey>,
 }
 
 impl Gateway {
     /// Starts everything that runs as long as the node does.
-    pub(crate) fn run(&self, clients: u64, desk: Desk, clock: WallClock, rng: &mut Rng) {
+    pub(crate) fn run(&self, clients: u64, desk: CosignerSlot, clock: WallClock, rng: &mut Rng) {
         let on = Handle::current();
         drop(on.spawn(self.clone().begin()));
         drop(on.spawn(self.clone().sign(desk, clock)));
@@ -150,7 +152,7 @@ impl Gateway {
     /// Initializes the audit log, the members, and the servers, policies and grant that calls need.
     /// Idempotent. The last grant is created last, so it marks completion.
     pub(crate) async fn found(self, genesis: Command, nodes: u64, mut rng: Rng) {
-        if self.is_founded() {
+        if self.is_initialized_for_run() {
             return;
         }
         while self.cluster.read(|state| state.genesis().is_none()) {
@@ -158,7 +160,7 @@ impl Gateway {
             sleep(Duration::from_millis(200)).await;
         }
         for node in 2..=nodes {
-            while !self.takes_in(node).await {
+            while !self.advance_to_voter(node).await {
                 sleep(Duration::from_millis(50)).await;
             }
         }
@@ -181,7 +183,7 @@ impl Gateway {
                 sleep(Duration::from_millis(50)).await;
             }
         }
-        while !self.is_founded() {
+        while !self.is_initialized_for_run() {
             drop(self.commit(&workload::last_policy_put()).await);
             drop(self.commit(&workload::last_grant_put(&mut rng)).await);
             sleep(Duration::from_millis(50)).await;
@@ -189,13 +191,13 @@ impl Gateway {
     }
 
     /// Whether this node has applied the whole initialization.
-    pub(crate) fn is_founded(&self) -> bool {
+    pub(crate) fn is_initialized_for_run(&self) -> bool {
         self.cluster
             .read(|state| state.grant(&LAST_GRANT).is_some())
     }
 
     /// Takes one step towards making a node a voter. Returns true if it is one, or was removed.
-    pub(crate) async fn takes_in(&self, node: u64) -> bool {
+    pub(crate) async fn advance_to_voter(&self, node: u64) -> bool {
         let number = u32::try_from(node).unwrap_or(0);
         if self.cluster.read(|state| state.is_removed(number)) {
             return true;
@@ -248,7 +250,7 @@ impl Gateway {
         let start = Command::NodeStart {
             software: "sim".into(),
             start: self.start,
-            speaks: SPEAKS,
+            speaks: MAX_CLUSTER_VERSION,
         };
         while !matches!(self.commit(&start).await, Some(Ok(_))) {
             sleep(Duration::from_millis(500)).await;
@@ -256,7 +258,7 @@ impl Gateway {
     }
 
     /// Runs the cosigner, and passes it each seal that may be signed.
-    async fn sign(self, desk: Desk, clock: WallClock) {
+    async fn sign(self, desk: CosignerSlot, clock: WallClock) {
         let (offer, sealed) = watch::channel(None);
         let (cosigner, run) = cosigner(self.cosigning(sealed, clock));
         desk.open(cosigner);
@@ -275,7 +277,7 @@ impl Gateway {
 
     fn cosigning(
         &self,
-        sealed: watch::Receiver<Option<Sealed>>,
+        sealed: watch::Receiver<Option<TreeHead>>,
         clock: WallClock,
     ) -> CosignOptions {
         let (viewed, asked) = (self.cluster.clone(), self.cluster.clone());
@@ -307,9 +309,9 @@ impl Gateway {
                 continue;
             }
             drop(self.commit(&Command::Seal).await);
-            if self.cluster.read(State::version) < SPEAKS {
+            if self.cluster.read(State::version) < MAX_CLUSTER_VERSION {
                 // Rejected until every member has reported a version that it supports.
-                let version = SPEAKS;
+                let version = MAX_CLUSTER_VERSION;
                 drop(self.commit(&Command::Version { version }).await);
             }
             let now = self.cluster.read(State::now);

@@ -19,12 +19,12 @@ pub(crate) struct Attempt {
     /// When it was submitted. All times here are simulation times.
     pub(crate) asked_us: u64,
     /// `None` if the node died or the client timed out before there was a result.
-    pub(crate) told: Option<Told>,
+    pub(crate) told: Option<ClientResult>,
 }
 
 /// The result that the client received.
 #[derive(Clone, Debug)]
-pub(crate) struct Told {
+pub(crate) struct ClientResult {
     pub(crate) at_us: u64,
     pub(crate) result: Result<CommandResult, CommitError>,
 }
@@ -68,7 +68,7 @@ impl History {
     ) {
         if let Some(attempt) = self.lock().attempts.get_mut(ticket.0) {
             let result = result.clone();
-            attempt.told = Some(Told {
+            attempt.told = Some(ClientResult {
                 at_us: now_us,
                 result,
             });
@@ -111,7 +111,7 @@ impl Attempt {
     /// The command's result, if the commit succeeded.
     pub(crate) const fn result(&self) -> Option<&CommandResult> {
         match &self.told {
-            Some(Told {
+            Some(ClientResult {
                 at_us: _,
                 result: Ok(result),
             }) => Some(result),
@@ -122,7 +122,7 @@ impl Attempt {
     /// When the client received the result of a successful commit.
     pub(crate) const fn told_us(&self) -> Option<u64> {
         match &self.told {
-            Some(Told {
+            Some(ClientResult {
                 at_us,
                 result: Ok(_),
             }) => Some(*at_us),

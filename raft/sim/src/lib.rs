@@ -6,7 +6,7 @@
 //! the world advances it. Dropping the runtime kills the process, wherever its tasks are suspended.
 //! The same seed gives the same trace, event for event.
 
-mod book;
+mod audit_log;
 mod capture;
 mod gateway;
 mod history;
@@ -27,7 +27,7 @@ mod world;
 pub use self::invariants::Violation;
 pub use self::plan::{Fault, Setting};
 #[cfg(feature = "planted")]
-pub use self::planted::{Found, SEEDS_LIMIT, find};
+pub use self::planted::{PlantedBugResult, SEEDS_LIMIT, find};
 
 use self::nemesis::Nemesis;
 use self::plan::Plan;
@@ -100,11 +100,11 @@ fn live(world: &mut World) -> Result<usize, Violation> {
     }
     world.end_faults();
     let members = &mut nemesis.members;
-    let healing = world.serve_the_rest(|world| {
+    let healing = world.serve_remaining_quota(|world| {
         members.tend(world);
         members.settled()
     })?;
-    let records = world.judge(healing)?;
+    let records = world.check(healing)?;
     world.await_purges()?;
     Ok(records)
 }

@@ -28,7 +28,7 @@ struct Arguments {
 
 /// Totals over all seeds.
 #[derive(Default)]
-struct Sum {
+struct RunTotals {
     done: u64,
     failed: u64,
     attempts: usize,
@@ -48,7 +48,7 @@ fn main() -> ExitCode {
         say(USAGE);
         return ExitCode::from(2);
     };
-    let Sum {
+    let RunTotals {
         done,
         failed,
         attempts,
@@ -69,10 +69,10 @@ fn main() -> ExitCode {
 
 /// Runs one seed at a time on each available core. A run stays on one thread and shares nothing
 /// with the others, so its trace does not depend on them.
-fn run_all(asked: &Arguments) -> Sum {
+fn run_all(asked: &Arguments) -> RunTotals {
     let count = asked.seeds.end - asked.seeds.start;
     let left = Mutex::new(asked.seeds.clone());
-    let sum = Mutex::new(Sum::default());
+    let sum = Mutex::new(RunTotals::default());
     let take = || left.lock().next();
     let work = || {
         while let Some(seed) = take() {
@@ -119,7 +119,7 @@ fn planted(part: &str) -> ExitCode {
         "bug", "invariant", "seeds"
     ));
     let mut missed = 0;
-    for tollbook_sim::Found { bug, found } in tollbook_sim::find(part) {
+    for tollbook_sim::PlantedBugResult { bug, found } in tollbook_sim::find(part) {
         let bug = format!("{bug:?}");
         match found {
             Some((violation, seeds)) => say(&format!(

@@ -6,7 +6,7 @@ use tollbook_raft::MemberChange;
 use tollbook_state::State;
 
 use crate::gateway::Gateway;
-use crate::world::{Machine, Standing, World};
+use crate::world::{Machine, MembershipStanding, World};
 
 /// The minimum number of members, and the maximum number of machines in a run.
 const KEEP: usize = 3;
@@ -16,12 +16,12 @@ const TEND_US: u64 = 300_000;
 
 /// Tracks membership changes in progress.
 #[derive(Debug, Default)]
-pub(crate) struct Members {
+pub(crate) struct MembershipNemesis {
     joining: BTreeSet<u64>,
     next_us: u64,
 }
 
-impl Members {
+impl MembershipNemesis {
     /// Adds a machine, removes `node`, or transfers leadership to it.
     pub(crate) fn change(&mut self, world: &mut World, node: u64) {
         match world.rng.below(3) {
@@ -67,7 +67,7 @@ impl Members {
                 self.joining.remove(&node);
             } else if let Some(gateway) = world.rng.pick(&gateways).cloned() {
                 world.spawn(gateway.node, async move {
-                    gateway.takes_in(node).await;
+                    gateway.advance_to_voter(node).await;
                 });
             }
         }
@@ -91,7 +91,7 @@ fn transfer(world: &mut World, node: u64) {
 
 fn remove(world: &mut World, node: u64) {
     let gateways = serving(world);
-    let is_in = |machine: &&Machine| machine.standing == Standing::In;
+    let is_in = |machine: &&Machine| machine.standing == MembershipStanding::In;
     let staying = world.machines.values().filter(is_in).count();
     let Some(gateway) = world.rng.pick(&gateways).cloned() else {
         return;
@@ -108,14 +108,14 @@ fn remove(world: &mut World, node: u64) {
     let Some(machine) = world.machines.get_mut(&node) else {
         return;
     };
-    if is_last_copy || others_rot || staying <= KEEP || machine.standing != Standing::In {
+    if is_last_copy || others_rot || staying <= KEEP || machine.standing != MembershipStanding::In {
         return;
     }
     // Node 1 initializes the cluster's state, and no other node would finish that.
-    if node == 1 && !gateway.is_founded() {
+    if node == 1 && !gateway.is_initialized_for_run() {
         return;
     }
-    machine.standing = Standing::Leaving;
+    machine.standing = MembershipStanding::Leaving;
     world.trace.note(node, format_args!("is to be removed"));
     world.spawn(gateway.node, async move {
         gateway.change(MemberChange::Remove { node }).await;
@@ -126,7 +126,9 @@ pub(crate) fn serving(world: &World) -> Vec<Gateway> {
     world
         .machines
         .values()
-        .filter(|machine| machine.standing != Standing::Out && machine.stands_until_us.is_none())
+        .filter(|machine| {
+            machine.standing != MembershipStanding::Out && machine.stands_until_us.is_none()
+        })
         .filter_map(|machine| machine.process.as_ref()?.watch.gateway())
         .collect()
 }

@@ -2,34 +2,34 @@
 
 use tollbook_storage::Crash;
 
-use crate::members::{self, Members};
+use crate::members::{self, MembershipNemesis};
 use crate::plan::Fault;
-use crate::world::{Machine, Standing, World};
+use crate::world::{Machine, MembershipStanding, World};
 
 /// Injects faults at random intervals.
 #[derive(Debug)]
 pub(crate) struct Nemesis {
     next_us: u64,
     /// When the current network partition heals.
-    mends_us: u64,
-    pub(crate) members: Members,
+    repairs_us: u64,
+    pub(crate) members: MembershipNemesis,
 }
 
 impl Nemesis {
     pub(crate) fn new() -> Self {
         Self {
             next_us: 3_000_000,
-            mends_us: 0,
-            members: Members::default(),
+            repairs_us: 0,
+            members: MembershipNemesis::default(),
         }
     }
 
     pub(crate) fn strike(&mut self, world: &mut World) {
         self.members.tend(world);
-        if self.mends_us > 0 && self.mends_us <= world.now_us {
-            self.mends_us = 0;
+        if self.repairs_us > 0 && self.repairs_us <= world.now_us {
+            self.repairs_us = 0;
             world.trace.note(0, format_args!("all ways are whole"));
-            world.net.mend();
+            world.net.repair();
         }
         if world.now_us < self.next_us {
             return;
@@ -75,7 +75,7 @@ impl Nemesis {
             0 => world.rng.between(15_000_000, 25_000_000),
             _ => world.rng.between(100_000, 6_000_000),
         };
-        self.mends_us = world.now_us + us;
+        self.repairs_us = world.now_us + us;
         world
             .trace
             .note(node, format_args!("its ways are cut ({kind})"));
@@ -132,12 +132,12 @@ fn rots(world: &mut World, node: u64) {
     if !allowed || one || !world.rng.chance(40) {
         return;
     }
-    let is_out = |machine: &&Machine| machine.standing == Standing::Out;
+    let is_out = |machine: &&Machine| machine.standing == MembershipStanding::Out;
     let machines = world.machines.len() - world.machines.values().filter(is_out).count();
     let settled = members::serving(world).iter().any(|gateway| {
         let members = gateway.cluster.status().members;
         let voters = members.values().filter(|member| member.voter).count();
-        let founded = node != 1 || gateway.is_founded();
+        let founded = node != 1 || gateway.is_initialized_for_run();
         founded && voters > 2 && voters == members.len() && voters == machines
     });
     if !settled {
@@ -166,7 +166,7 @@ fn loses_payloads(world: &mut World, node: u64) {
     let has_copy = |(other, machine): &(&u64, &Machine)| {
         let copy = machine.disk.durable_payloads().remove(&file);
         **other != node
-            && machine.standing == Standing::In
+            && machine.standing == MembershipStanding::In
             && !machine.damaged
             && copy.is_some_and(|copy| copy.starts_with(&bytes))
     };

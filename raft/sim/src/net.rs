@@ -17,7 +17,8 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use tollbook_raft::{
-    Addressee, CHANNEL_MESSAGES, Channel, LinkError, NodeId, PeerTransport, Service, Urgency,
+    Addressee, CHANNEL_MESSAGES, Channel, LinkError, NodeId, PeerMessageHandler, PeerTransport,
+    Urgency,
 };
 
 use crate::rng::Rng;
@@ -28,7 +29,7 @@ pub(crate) const SLICE_US: u64 = 1000;
 
 /// Network conditions.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Weather {
+pub(crate) struct NetworkConditions {
     /// Maximum usual one-way latency.
     pub(crate) latency_us: u64,
     /// Messages per thousand that take up to a hundred times as long.
@@ -39,7 +40,7 @@ pub(crate) struct Weather {
     pub(crate) broken: u64,
 }
 
-impl Weather {
+impl NetworkConditions {
     /// The conditions after the last fault.
     pub(crate) const FAIR: Self = Self {
         latency_us: 2000,
@@ -60,7 +61,7 @@ struct Fabric {
     next: u64,
     rng: Rng,
     trace: Trace,
-    weather: Weather,
+    weather: NetworkConditions,
     /// Directed links that are partitioned.
     cut: BTreeSet<(NodeId, NodeId)>,
     events: BTreeMap<(u64, u64), Event>,
@@ -73,7 +74,7 @@ struct Fabric {
 /// A process that accepts messages.
 #[derive(Clone)]
 struct Listener {
-    service: Arc<dyn Service>,
+    service: Arc<dyn PeerMessageHandler>,
     on: Handle,
 }
 
@@ -130,7 +131,7 @@ impl Net {
             next: 0,
             rng,
             trace,
-            weather: Weather::FAIR,
+            weather: NetworkConditions::FAIR,
             cut: BTreeSet::new(),
             events: BTreeMap::new(),
             listeners: BTreeMap::new(),
@@ -144,13 +145,13 @@ impl Net {
 
     /// The transport for one process.
     pub(crate) fn transport(&self, node: NodeId) -> Arc<dyn PeerTransport> {
-        Arc::new(Wire {
+        Arc::new(SimTransport {
             node,
             net: self.clone(),
         })
     }
 
-    pub(crate) fn weather(&self, weather: Weather) {
+    pub(crate) fn weather(&self, weather: NetworkConditions) {
         self.fabric.lock().weather = weather;
     }
 
@@ -165,7 +166,7 @@ impl Net {
     }
 
     /// Heals all partitions.
-    pub(crate) fn mend(&self) {
+    pub(crate) fn repair(&self) {
         self.fabric.lock().cut.clear();
     }
 
@@ -424,7 +425,7 @@ impl Fabric {
 
     /// Draws a one-way latency.
     fn latency(&mut self) -> u64 {
-        let Weather {
+        let NetworkConditions {
             latency_us, slow, ..
         } = self.weather;
         let usual = self.rng.between(SLICE_US, latency_us.max(SLICE_US));
@@ -535,13 +536,13 @@ impl Fabric {
 }
 
 /// One process's end of the network.
-struct Wire {
+struct SimTransport {
     node: NodeId,
     net: Net,
 }
 
-impl PeerTransport for Wire {
-    fn serve(&self, service: Arc<dyn Service>) {
+impl PeerTransport for SimTransport {
+    fn serve(&self, service: Arc<dyn PeerMessageHandler>) {
         let listener = Listener {
             service,
             on: Handle::current(),

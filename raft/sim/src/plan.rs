@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tollbook_raft::Replay;
+use tollbook_raft::FlushPolicy;
 use tollbook_raft::limits::LOG_ROTATE_EVERY;
 
-use crate::net::Weather;
+use crate::net::NetworkConditions;
 use crate::rng::Rng;
 
 /// The kinds of faults. Some can be disabled to investigate a failure.
@@ -77,7 +77,7 @@ pub(crate) struct Plan {
     /// Maximum time between two faults.
     pub(crate) between_us: u64,
     pub(crate) clients: u64,
-    pub(crate) weather: Weather,
+    pub(crate) weather: NetworkConditions,
     pub(crate) drift_ppm: u64,
     pub(crate) skew_us: u64,
     pub(crate) flush_entries: u64,
@@ -91,8 +91,8 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// When nodes flush their state and purge their Raft log.
-    pub(crate) fn replay(&self) -> Replay {
-        Replay {
+    pub(crate) fn replay(&self) -> FlushPolicy {
+        FlushPolicy {
             bytes: u64::MAX,
             entries: self.flush_entries,
             keep: self.keep_entries,
@@ -114,15 +114,15 @@ impl Plan {
         let faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| rng.chance(700)).collect();
         let network = faults.contains(&Fault::Network) && allowed(Fault::Network);
         let clocks = faults.contains(&Fault::Clocks) && allowed(Fault::Clocks);
-        let weather = Weather {
+        let weather = NetworkConditions {
             latency_us: rng.between(1000, 20_000),
             slow: rng.below(30),
             lost: rng.below(50),
             broken: rng.below(4),
         };
-        let quiet = Weather {
+        let quiet = NetworkConditions {
             latency_us: weather.latency_us,
-            ..Weather::FAIR
+            ..NetworkConditions::FAIR
         };
         Self {
             nodes: setting.nodes.unwrap_or(drawn),

@@ -9,14 +9,14 @@ pub const SEEDS_LIMIT: u64 = 100;
 
 /// The result of searching for a planted bug.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct PlantedBugResult {
     pub bug: Bug,
     /// The violation, and the number of seeds tried. `None` if not found within the limit.
     pub found: Option<(Violation, u64)>,
 }
 
 /// Plants each bug whose name contains `part`, and runs seeds from 0 on until one finds it.
-pub fn find(part: &str) -> impl Iterator<Item = Found> {
+pub fn find(part: &str) -> impl Iterator<Item = PlantedBugResult> {
     let is_wanted = move |bug: &Bug| format!("{bug:?}").contains(part);
     Bug::ALL.into_iter().filter(is_wanted).map(|bug| {
         plant(Some(bug));
@@ -25,6 +25,6 @@ pub fn find(part: &str) -> impl Iterator<Item = Found> {
             Some((violation, seed + 1))
         });
         plant(None);
-        Found { bug, found }
+        PlantedBugResult { bug, found }
     })
 }

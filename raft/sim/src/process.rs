@@ -45,11 +45,11 @@ pub(crate) enum ProcessEnd {
 
 /// The world's view of a process's stage. Clones share the stage.
 #[derive(Clone, Debug)]
-pub(crate) struct Watch {
+pub(crate) struct StageHandle {
     stage: Arc<Mutex<Stage>>,
 }
 
-impl Watch {
+impl StageHandle {
     pub(crate) fn new() -> Self {
         Self {
             stage: Arc::new(Mutex::new(Stage::Starting)),
@@ -143,7 +143,7 @@ pub(crate) struct Process {
     /// The machine's time at which the process began, and the runtime's instant at that time.
     began_us: u64,
     began: Instant,
-    pub(crate) watch: Watch,
+    pub(crate) watch: StageHandle,
 }
 
 impl Process {
@@ -152,7 +152,7 @@ impl Process {
         world_us: u64,
         clocks: Clocks,
         rng: &mut Rng,
-        watch: Watch,
+        watch: StageHandle,
         main: impl Future<Output = ()> + Send + 'static,
     ) -> Self {
         let runtime = Builder::new_current_thread()

@@ -10,10 +10,11 @@ use parking_lot::Mutex;
 
 use tollbook_audit::note::NodeKey;
 use tollbook_raft::{
-    AskHook, Cosigner, Divergence, MaxSigned, Notebook, NotebookError, PromiseError, Root,
+    Cosigner, Divergence, MaxSigned, PeerRequestHandler, PromiseError, Root, SigningStore,
+    SigningStoreError,
 };
 
-use crate::invariants::Witness;
+use crate::invariants::InvariantMonitor;
 
 /// A node's own key.
 pub(crate) fn node_key(node: u64) -> NodeKey {
@@ -26,9 +27,9 @@ pub(crate) fn node_key(node: u64) -> NodeKey {
 
 /// A machine's promises and checkpoints, which outlive its processes. Writes are durable at once.
 #[derive(Clone, Debug)]
-pub(crate) struct Signatures {
+pub(crate) struct SimSigningStore {
     node: u64,
-    witness: Witness,
+    witness: InvariantMonitor,
     inner: Arc<Mutex<Signed>>,
 }
 
@@ -38,8 +39,8 @@ struct Signed {
     notes: BTreeMap<u64, String>,
 }
 
-impl Signatures {
-    pub(crate) fn new(node: u64, witness: Witness) -> Self {
+impl SimSigningStore {
+    pub(crate) fn new(node: u64, witness: InvariantMonitor) -> Self {
         Self {
             node,
             witness,
@@ -79,7 +80,7 @@ impl Signatures {
     }
 }
 
-impl Notebook for Signatures {
+impl SigningStore for SimSigningStore {
     fn promise(&self, size: u64, root: Root) -> BoxFuture<'static, Result<(), PromiseError>> {
         let promised = self.promise(size, root);
         if promised.is_ok() {
@@ -88,12 +89,15 @@ impl Notebook for Signatures {
         Box::pin(ready(promised))
     }
 
-    fn keep(&self, size: u64, note: String) -> BoxFuture<'static, Result<(), NotebookError>> {
+    fn keep(&self, size: u64, note: String) -> BoxFuture<'static, Result<(), SigningStoreError>> {
         self.inner.lock().notes.insert(size, note);
         Box::pin(ready(Ok(())))
     }
 
-    fn diverged(&self, divergence: Divergence) -> BoxFuture<'static, Result<(), NotebookError>> {
+    fn diverged(
+        &self,
+        divergence: Divergence,
+    ) -> BoxFuture<'static, Result<(), SigningStoreError>> {
         let Divergence { size, node, .. } = divergence;
         self.witness.violate(
             "cosigned",
@@ -108,18 +112,18 @@ impl Notebook for Signatures {
 
 /// Holds a process's cosigner once it has been created.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Desk {
+pub(crate) struct CosignerSlot {
     cosigner: Arc<Mutex<Option<Cosigner>>>,
 }
 
-impl Desk {
+impl CosignerSlot {
     pub(crate) fn open(&self, cosigner: Cosigner) {
         *self.cosigner.lock() = Some(cosigner);
     }
 
     /// The handler for peer requests, all of which are for the cosigner. It holds a weak reference,
     /// because the cosigner holds the node, and the node holds this handler.
-    pub(crate) fn answers(&self) -> AskHook {
+    pub(crate) fn answers(&self) -> PeerRequestHandler {
         let cosigner = Arc::downgrade(&self.cosigner);
         Arc::new(move |from, message| {
             let desk = cosigner.upgrade().map(|cosigner| Self { cosigner });

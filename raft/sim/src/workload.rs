@@ -2,10 +2,10 @@
 //! function of its digest, so the oracle can derive them without seeing the command.
 
 use tollbook_state::command::{
-    CallId, Cause, Charge, Command, Controls, CredentialId, CredentialPut, Decision, Element,
-    Genesis, GrantId, GrantPut, GrantRotate, Intent, LimitRow, Micros, Outcome, PolicyDigest,
-    PolicyPut, Resealed, RuleRow, Scope, ServerId, ServerPut, Status, TokenHash, Upstream,
-    VaultCommand, VaultId, VaultKeyPut, Window, WrappedDataKey,
+    AdmissionControls, CallId, Cause, Charge, Command, CredentialId, CredentialPut, Decision,
+    Element, Genesis, GrantId, GrantPut, GrantRotate, Intent, LimitRow, Micros, Outcome,
+    PolicyDigest, PolicyPut, Resealed, RuleRow, Scope, ServerId, ServerPut, Status, TokenHash,
+    Upstream, VaultCommand, VaultId, VaultKeyPut, Window, WrappedDataKey,
 };
 use tollbook_state::{Grant, State};
 
@@ -28,7 +28,7 @@ pub(crate) const LABEL: &str = "public";
 /// The label counter value at which its tool `send` is denied.
 pub(crate) const SEEN_LIMIT: u64 = 1_000;
 /// The number of approvals that a call of its tool `refund` needs.
-pub(crate) const PEOPLE: u8 = 2;
+pub(crate) const APPROVER_COUNT: u8 = 2;
 
 pub(crate) fn genesis(origin: &str, log_key: String, members: Vec<(u32, String)>) -> Command {
     Command::Genesis(Genesis {
@@ -361,7 +361,7 @@ pub(crate) fn controlled_intent(
     state: &State,
     call: CallId,
     tool: &str,
-    controls: Controls,
+    controls: AdmissionControls,
 ) -> Option<Command> {
     let Command::Intent(mut intent) = last_intent(state, call)? else {
         return None;

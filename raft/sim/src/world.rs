@@ -9,20 +9,20 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use tollbook_audit::note::LogKey;
-use tollbook_raft::{ClusterOptions, WallClock, seed_chance};
+use tollbook_raft::{ClusterOptions, WallClock, seed_rng};
 use tollbook_state::command::Command;
 use tollbook_state::planted::{self, Bug};
 use tollbook_storage::{Crash, Disk, Memory};
 
-use crate::book::Book;
-use crate::gateway::{Gateway, Numbers, peer};
+use crate::audit_log::AuditLog;
+use crate::gateway::{Gateway, IdCounters, peer};
 use crate::history::History;
-use crate::invariants::{self, Evidence, Healing, Violation, Witness};
+use crate::invariants::{self, Evidence, Healing, InvariantMonitor, Violation};
 use crate::net::{Net, SLICE_US};
 use crate::plan::Plan;
-use crate::process::{Clocks, Process, ProcessEnd, Stage, Watch};
+use crate::process::{Clocks, Process, ProcessEnd, Stage, StageHandle};
 use crate::rng::Rng;
-use crate::signer::{Desk, Signatures};
+use crate::signer::{CosignerSlot, SimSigningStore};
 use crate::trace::Trace;
 use crate::workload::{self, LAST_QUOTA};
 
@@ -40,7 +40,7 @@ const PURGE_MARGIN_US: u64 = 10_000_000;
 pub(crate) struct Machine {
     pub(crate) disk: Disk,
     pub(crate) clocks: Clocks,
-    signatures: Signatures,
+    signatures: SimSigningStore,
     boots: u64,
     pub(crate) process: Option<Process>,
     /// When it restarts, if it is down.
@@ -51,12 +51,12 @@ pub(crate) struct Machine {
     pub(crate) excused: bool,
     /// Its durable data was corrupted, so it is no longer trusted.
     pub(crate) damaged: bool,
-    pub(crate) standing: Standing,
+    pub(crate) standing: MembershipStanding,
 }
 
 /// A machine's membership status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum MembershipStanding {
     /// A member, or joining.
     In,
     /// Its removal has been requested.
@@ -74,8 +74,8 @@ pub(crate) struct World {
     pub(crate) machines: BTreeMap<u64, Machine>,
     pub(crate) plan: Plan,
     history: History,
-    pub(crate) witness: Witness,
-    numbers: Numbers,
+    pub(crate) witness: InvariantMonitor,
+    numbers: IdCounters,
     key: Arc<LogKey>,
     /// Whether starting processes run clients.
     working: bool,
@@ -86,7 +86,7 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(seed: u64, plan: Plan, trace: Trace) -> Self {
-        seed_chance(seed);
+        seed_rng(seed);
         let mut rng = Rng::new(seed);
         let net = Net::new(rng.fork(), trace.clone());
         let key = LogKey::from_seed(ORIGIN, &[7; 32]).expect("the name is a key's");
@@ -98,8 +98,8 @@ impl World {
             machines: BTreeMap::new(),
             plan,
             history: History::default(),
-            witness: Witness::default(),
-            numbers: Numbers::of(seed),
+            witness: InvariantMonitor::default(),
+            numbers: IdCounters::of(seed),
             key: Arc::new(key),
             working: true,
             told_by_removed: 0,
@@ -129,14 +129,14 @@ impl World {
         let machine = Machine {
             disk,
             clocks: Clocks::new(wall, drift),
-            signatures: Signatures::new(node, self.witness.clone()),
+            signatures: SimSigningStore::new(node, self.witness.clone()),
             boots: 0,
             process: None,
             starts_us: Some(self.now_us),
             stands_until_us: None,
             excused: false,
             damaged: false,
-            standing: Standing::In,
+            standing: MembershipStanding::In,
         };
         self.machines.insert(node, machine);
     }
@@ -146,14 +146,14 @@ impl World {
         let known = self
             .machines
             .get(&node)
-            .is_some_and(|m| m.standing == Standing::Out);
+            .is_some_and(|m| m.standing == MembershipStanding::Out);
         if !known {
             self.trace.note(node, format_args!("is removed"));
             let applied = self.machines.get(&node).and_then(Machine::applied);
             self.told_by_removed = self.told_by_removed.max(applied.unwrap_or_default());
-            self.bury(node, Crash::Process, None);
+            self.crash_and_schedule_restart(node, Crash::Process, None);
             if let Some(machine) = self.machines.get_mut(&node) {
-                machine.standing = Standing::Out;
+                machine.standing = MembershipStanding::Out;
                 machine.starts_us = None;
             }
         }
@@ -208,7 +208,7 @@ impl World {
             self.trace.note(node, format_args!("{why}"));
             self.surprise(node, &why);
         }
-        self.bury(node, Crash::Process, None);
+        self.crash_and_schedule_restart(node, Crash::Process, None);
     }
 
     /// Handles a process that stopped itself. That is a violation unless its disk had a fault or it
@@ -217,7 +217,7 @@ impl World {
         if let Some(machine) = self.machines.get(&node)
             && !machine.excused
             && !machine.damaged
-            && machine.standing == Standing::In
+            && machine.standing == MembershipStanding::In
         {
             self.witness.violate("heal", format!("node {node} {why}"));
         }
@@ -231,8 +231,8 @@ impl World {
         machine.excused = machine.disk.is_full();
         self.trace
             .note(node, format_args!("starts for the {}. time", machine.boots));
-        let watch = Watch::new();
-        let desk = Desk::default();
+        let watch = StageHandle::new();
+        let desk = CosignerSlot::default();
         let options = {
             let boot = self.rng.next();
             let mut options = ClusterOptions::new(
@@ -261,7 +261,7 @@ impl World {
             options
         };
         let mut rng = self.rng.fork();
-        let parts = Parts {
+        let parts = ProcessInputs {
             node,
             start: machine.boots,
             clients: if self.working { self.plan.clients } else { 0 },
@@ -287,7 +287,12 @@ impl World {
     }
 
     /// Drops the process, applies the crash to its disk, and schedules a restart.
-    pub(crate) fn bury(&mut self, node: u64, crash: Crash, starts_us: Option<u64>) {
+    pub(crate) fn crash_and_schedule_restart(
+        &mut self,
+        node: u64,
+        crash: Crash,
+        starts_us: Option<u64>,
+    ) {
         let after = self.rng.between(10_000, 2_000_000);
         let now_us = self.now_us;
         if let Some(machine) = self.machines.get_mut(&node) {
@@ -309,7 +314,7 @@ impl World {
             .and_then(|machine| machine.process.take())
         {
             process.die_after(now_us, polls);
-            self.bury(node, crash, Some(now_us + away_us));
+            self.crash_and_schedule_restart(node, crash, Some(now_us + away_us));
         }
     }
 
@@ -320,13 +325,13 @@ impl World {
     /// Ends all faults, and restarts the machines that are down.
     pub(crate) fn end_faults(&mut self) {
         self.trace.note(0, format_args!("all faults are over"));
-        self.net.mend();
-        self.net.weather(crate::net::Weather::FAIR);
+        self.net.repair();
+        self.net.weather(crate::net::NetworkConditions::FAIR);
         let now_us = self.now_us;
         for machine in self.machines.values_mut() {
-            machine.disk.mend();
+            machine.disk.repair();
             machine.stands_until_us = None;
-            if machine.process.is_none() && machine.standing != Standing::Out {
+            if machine.process.is_none() && machine.standing != MembershipStanding::Out {
                 machine.starts_us = Some(now_us);
             }
         }
@@ -334,7 +339,7 @@ impl World {
 
     /// Uses up the last grant's quota through all serving nodes, until a call is denied or time
     /// runs out. `tend` advances membership changes, and returns whether none is pending.
-    pub(crate) fn serve_the_rest(
+    pub(crate) fn serve_remaining_quota(
         &mut self,
         mut tend: impl FnMut(&mut Self) -> bool,
     ) -> Result<Healing, Violation> {
@@ -402,7 +407,7 @@ impl World {
     }
 
     /// Checks the end-of-run invariants, and returns the number of audit records.
-    pub(crate) fn judge(&self, healing: Healing) -> Result<usize, Violation> {
+    pub(crate) fn check(&self, healing: Healing) -> Result<usize, Violation> {
         let whole = self.machines.iter().filter(|(_, machine)| !machine.damaged);
         let segments: BTreeMap<u64, _> = whole
             .map(|(node, machine)| (*node, machine.disk.segments()))
@@ -410,10 +415,10 @@ impl World {
         let violation = |invariant, what| Violation { invariant, what };
         // Every member has the whole audit log by now, and `identical` compares the copies.
         let member = self.machines.iter().find(|(_, machine)| machine.counts());
-        let book = member.map_or_else(
-            || Ok(Book::default()),
+        let audit_log = member.map_or_else(
+            || Ok(AuditLog::default()),
             |(node, machine)| {
-                Book::read(&machine.disk.segments())
+                AuditLog::read(&machine.disk.segments())
                     .map_err(|what| violation("identical", format!("node {node}: {what}")))
             },
         )?;
@@ -424,11 +429,11 @@ impl World {
             history: &history,
             segments: &segments,
             payloads: &payloads.collect(),
-            book: &book,
+            audit_log: &audit_log,
         };
         invariants::check(&evidence, &self.witness)?;
         healing
-            .check(&book)
+            .check(&audit_log)
             .map_err(|what| violation("heal", what))?;
         let key = self.key.verifier();
         for (node, machine) in self.machines.iter().filter(|(_, m)| m.counts()) {
@@ -436,7 +441,7 @@ impl World {
             invariants::verify(&key, &machine.disk.segments(), &notes)
                 .map_err(|what| violation("heal", format!("book of node {node}: {what}")))?;
         }
-        Ok(book.entries.len())
+        Ok(audit_log.entries.len())
     }
 
     /// Runs until every member has purged the entries so far, if this run rotates the Raft log.
@@ -477,7 +482,7 @@ impl Drop for World {
 impl Machine {
     /// Whether it is a member whose disk was not corrupted.
     fn counts(&self) -> bool {
-        !self.damaged && self.standing != Standing::Out
+        !self.damaged && self.standing != MembershipStanding::Out
     }
 
     /// The newest entry that its process has applied.
@@ -504,35 +509,36 @@ impl Machine {
 }
 
 /// The inputs of a process.
-struct Parts {
+struct ProcessInputs {
     node: u64,
     start: u64,
     clients: u64,
     disk: Disk,
     history: History,
     trace: Trace,
-    witness: Witness,
-    numbers: Numbers,
-    signatures: Signatures,
+    witness: InvariantMonitor,
+    numbers: IdCounters,
+    signatures: SimSigningStore,
     key: Arc<LogKey>,
     founds: Option<Command>,
     nodes: u64,
-    desk: Desk,
+    desk: CosignerSlot,
     clock: WallClock,
     rng: Rng,
 }
 
 /// The main function of a process.
-async fn live(options: ClusterOptions, parts: Parts, watch: Watch) {
+async fn live(options: ClusterOptions, parts: ProcessInputs, watch: StageHandle) {
     let engine = match Memory::open(&parts.disk) {
         Ok(engine) => engine,
         Err(error) => return watch.set(Stage::Refused(chain(&error))),
     };
-    let (cluster, node) = match tollbook_raft::Cluster::start_here(options, engine).await {
-        Ok(started) => started,
-        Err(error) => return watch.set(Stage::Refused(chain(&error))),
-    };
-    let Parts {
+    let (cluster, node) =
+        match tollbook_raft::Cluster::start_on_current_runtime(options, engine).await {
+            Ok(started) => started,
+            Err(error) => return watch.set(Stage::Refused(chain(&error))),
+        };
+    let ProcessInputs {
         node: number,
         start,
         clients,

@@ -16,7 +16,7 @@ fn holds(seed: u64, setting: &Setting) -> Outcome {
 }
 
 #[test]
-fn what_must_hold_holds_over_a_few_seeds() {
+fn the_invariants_hold_for_a_few_seeds() {
     let mut records = 0;
     for seed in 0..SEEDS {
         records += holds(seed, &Setting::default()).records;

@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 use crate::State;
 use crate::audit_log::{BatchProposer, Entry, PolicyName};
 use crate::command::{
-    CallId, Cause, Clear, Decision, Element, GrantId, Intent, IntentFrom, IntentParts, List,
-    Micros, PolicyDigest, Refused, Scope, ServerId, Window,
+    CallId, Cause, Decision, Element, GrantId, Intent, IntentFrom, IntentParts, List, Micros,
+    PlaintextArgument, PolicyDigest, RejectionCounts, Scope, ServerId, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
@@ -24,11 +24,11 @@ use crate::genesis::too_large;
 use crate::limits;
 use crate::payloads::check_payload;
 use crate::planted::{self, Bug};
-use crate::quota::{Held, LimitFailure, Spent, Tally};
+use crate::quota::{CallReservations, ExceededLimit, LimitFailure, PendingCharges};
 use crate::rows::tools::ApprovalRequest;
-use crate::rows::{Grant, Hold, OpenCall, Policy, Row};
+use crate::rows::{Grant, OpenCall, Policy, QuotaReservation, Row};
 use crate::{text, windows};
-use tollbook_audit::record::{IntentRecord, Reservation, ShadowVerdict, Verdict};
+use tollbook_audit::record::{IntentRecord, Reservation, ShadowDecision, Verdict};
 use tollbook_audit::{self as audit, Record, hex};
 
 /// The `source` of the `deny_auth` record for a grant that became invalid between evaluation and
@@ -50,7 +50,7 @@ struct Revisions {
 
 /// A call's grant and policy, at the revisions under which the call was evaluated.
 #[derive(Clone, Copy)]
-struct Parties<'a> {
+struct GrantAndPolicy<'a> {
     grant: &'a Grant,
     policy: Option<&'a Policy>,
 }
@@ -58,18 +58,18 @@ struct Parties<'a> {
 /// An intent, with the decisions of its shadow policy.
 struct RecordedIntent<'a> {
     parts: &'a IntentParts,
-    shadows: Vec<(CallId, ShadowVerdict<'a>)>,
+    shadows: Vec<(CallId, ShadowDecision<'a>)>,
 }
 
 /// The admission result for one call of an intent, before it is recorded.
-enum JudgedElement {
+enum EvaluatedElement {
     /// The call's quota reservations, and the ID of the approval request that it uses up, if any.
-    Allow(Held, Option<String>),
-    Deny(Ruling),
+    Allow(CallReservations, Option<String>),
+    Deny(DenialDetails),
 }
 
 /// The rule that denied a call, with the details for the audit record and the client.
-struct Ruling {
+struct DenialDetails {
     by: DeniedBy,
     rule: String,
     pointer: Option<String>,
@@ -117,25 +117,25 @@ impl State {
         }
         let round = self.round(asked);
         let kept = round.map_or_else(Vec::new, |round| round.held.clone());
-        let mut tally = Tally::new(self, parties.grant, entry.t, kept);
-        let judged = match self.judge_all(parties, &mut tally, &intent.elements, controls) {
-            Ok(judged) => judged,
+        let mut tally = PendingCharges::new(self, parties.grant, entry.t, kept);
+        let evaluated = match self.evaluate_all(parties, &mut tally, &intent.elements, controls) {
+            Ok(evaluated) => evaluated,
             Err(result) => return result,
         };
-        let shadowed = |ruling| Some((ruling, self.shadow_verdict(parties.grant, ruling)?));
+        let shadowed = |ruling| Some((ruling, self.shadow_decision(parties.grant, ruling)?));
         let shadows = parts.shadows.iter().filter_map(shadowed);
         let shadows = shadows
             .map(|(ruling, verdict)| (ruling.call, verdict))
             .collect();
         let parts = &RecordedIntent { parts, shadows };
-        if judged
+        if evaluated
             .iter()
-            .any(|judged| matches!(judged, JudgedElement::Deny(_)))
+            .any(|evaluated| matches!(evaluated, EvaluatedElement::Deny(_)))
         {
-            return self.record_denials(entry, parts, judged);
+            return self.record_denials(entry, parts, evaluated);
         }
-        let bound = self.bound_reached(&intent.grant, judged.len(), &tally);
-        if let Some(bound) = bound.or_else(|| self.sums_bound(parties.grant, controls)) {
+        let bound = self.bound_reached(&intent.grant, evaluated.len(), &tally);
+        if let Some(bound) = bound.or_else(|| self.label_limit_reached(parties.grant, controls)) {
             return CommandResult::Full(bound);
         }
         let added = tally.into_added().collect();
@@ -143,7 +143,7 @@ impl State {
         for own in controls {
             self.add_seen(entry, &intent.grant, &own.labels, 1);
         }
-        self.record_admission(entry, by, parts, judged)
+        self.record_admission(entry, by, parts, evaluated)
     }
 
     pub(crate) fn list(&mut self, entry: &mut Entry, list: &List) -> CommandResult {
@@ -178,7 +178,11 @@ impl State {
 
     /// Records counts of rejected requests. A grant that does not exist has no record sequence
     /// number (`gs`), so its count goes into a `deny_auth` record and is not lost.
-    pub(crate) fn refused(&mut self, entry: &mut Entry, refused: &Refused) -> CommandResult {
+    pub(crate) fn refused(
+        &mut self,
+        entry: &mut Entry,
+        refused: &RejectionCounts,
+    ) -> CommandResult {
         let rows = refused.grants.len().saturating_add(refused.strangers.len());
         if let Err(rejection) = too_large("refusals", rows, limits::REFUSED_ROWS) {
             return CommandResult::Rejected(rejection);
@@ -221,7 +225,7 @@ impl State {
     }
 
     /// Step 2: looks up the grant and its policy. Returns `None` if any revision has changed.
-    fn parties(&self, decided: &Revisions) -> Option<Parties<'_>> {
+    fn parties(&self, decided: &Revisions) -> Option<GrantAndPolicy<'_>> {
         let grant = self.grants.get(&decided.grant)?;
         let server = self.servers.get(&decided.server)?;
         let policy = grant
@@ -232,7 +236,7 @@ impl State {
             && grant.server == decided.server
             && server.revision == decided.server_revision
             && policy.map(|policy| policy.digest) == decided.policy;
-        (same || planted::is(Bug::DropRevisionCheck)).then_some(Parties { grant, policy })
+        (same || planted::is(Bug::DropRevisionCheck)).then_some(GrantAndPolicy { grant, policy })
     }
 
     /// Rejects an intent that no correct proposer sends, before anything is evaluated or charged.
@@ -267,7 +271,12 @@ impl State {
     }
 
     /// Step 4: returns the system limit that admitting these calls would exceed, if any.
-    fn bound_reached(&self, grant: &GrantId, calls: usize, tally: &Tally<'_>) -> Option<Bound> {
+    fn bound_reached(
+        &self,
+        grant: &GrantId,
+        calls: usize,
+        tally: &PendingCharges<'_>,
+    ) -> Option<Bound> {
         let over = |now: usize, more: usize, limit| now.saturating_add(more) > limit;
         if over(self.open_count_of(grant), calls, limits::OPEN_PER_GRANT) {
             Some(Bound::OpenPerGrant)
@@ -285,14 +294,14 @@ impl State {
         entry: &mut Entry,
         by: BatchProposer,
         recorded: &RecordedIntent<'_>,
-        judged: Vec<JudgedElement>,
+        evaluated: Vec<EvaluatedElement>,
     ) -> CommandResult {
         let intent = &recorded.parts.asked.intent;
-        let mut calls = Vec::with_capacity(judged.len());
-        for (element, judged) in intent.elements.iter().zip(judged) {
-            let (Held { kept, new }, request) = match judged {
-                JudgedElement::Allow(held, request) => (held, request),
-                JudgedElement::Deny(_) => (Held::default(), None),
+        let mut calls = Vec::with_capacity(evaluated.len());
+        for (element, evaluated) in intent.elements.iter().zip(evaluated) {
+            let (CallReservations { kept, new }, request) = match evaluated {
+                EvaluatedElement::Allow(held, request) => (held, request),
+                EvaluatedElement::Deny(_) => (CallReservations::default(), None),
             };
             let verdict = (Verdict::Allow, request.as_deref());
             let index = self.intent_record(entry, recorded, element, verdict, &new);
@@ -317,7 +326,7 @@ impl State {
                 frame: [0; 32],
             });
         }
-        self.round_over(entry, &recorded.parts.asked);
+        self.consume_round(entry, &recorded.parts.asked);
         CommandResult::Admitted(calls)
     }
 
@@ -327,17 +336,17 @@ impl State {
         &mut self,
         entry: &mut Entry,
         recorded: &RecordedIntent<'_>,
-        judged: Vec<JudgedElement>,
+        evaluated: Vec<EvaluatedElement>,
     ) -> CommandResult {
-        let mut results = Vec::with_capacity(judged.len());
-        for (element, judged) in recorded.parts.asked.intent.elements.iter().zip(judged) {
+        let mut results = Vec::with_capacity(evaluated.len());
+        for (element, evaluated) in recorded.parts.asked.intent.elements.iter().zip(evaluated) {
             let call = element.call;
-            let ruling = match judged {
-                JudgedElement::Allow(..) => {
+            let ruling = match evaluated {
+                EvaluatedElement::Allow(..) => {
                     results.push(ElementResult::NotRun(call));
                     continue;
                 }
-                JudgedElement::Deny(ruling) => ruling,
+                EvaluatedElement::Deny(ruling) => ruling,
             };
             let verdict = Verdict::Deny {
                 rule: &ruling.rule,
@@ -347,7 +356,7 @@ impl State {
             };
             let verdict = (verdict, ruling.request.as_ref().map(|request| &*request.id));
             let index = self.intent_record(entry, recorded, element, verdict, &[]);
-            let Ruling {
+            let DenialDetails {
                 by,
                 rule,
                 pointer,
@@ -386,7 +395,7 @@ impl State {
         RecordedIntent { parts, shadows }: &RecordedIntent<'_>,
         element: &Element,
         (verdict, request): (Verdict<'_>, Option<&str>),
-        held: &[Hold],
+        held: &[QuotaReservation],
     ) -> u64 {
         let (asked, intent) = (&parts.asked, &parts.asked.intent);
         let payload = parts.payloads.iter().find(|(of, _)| *of == element.call);
@@ -501,10 +510,10 @@ fn argument_keys(element: &Element) -> (Vec<&str>, u32) {
 }
 
 /// Checks the number and size of the argument values that are recorded as plaintext.
-fn check_clear(intent: &Intent, clear: &[Clear]) -> Result<(), Rejection> {
+fn check_clear(intent: &Intent, clear: &[PlaintextArgument]) -> Result<(), Rejection> {
     let most = limits::CLEAR.saturating_mul(intent.elements.len());
     too_large("clear values", clear.len(), most)?;
-    for Clear { path, value, .. } in clear {
+    for PlaintextArgument { path, value, .. } in clear {
         too_large("clear path", path.len(), limits::COMMITMENT_PATH_BYTES)?;
         too_large("clear value", value.len(), limits::CLEAR_BYTES)?;
     }
@@ -523,9 +532,9 @@ fn check_from(from: Option<&str>) -> Result<(), Rejection> {
 }
 
 /// Converts quota reservations to their form in audit records.
-pub(crate) fn reservations(held: &[Hold]) -> Vec<Reservation<'_>> {
+pub(crate) fn reservations(held: &[QuotaReservation]) -> Vec<Reservation<'_>> {
     let of = |hold| {
-        let Hold { key, amount }: &Hold = hold;
+        let QuotaReservation { key, amount }: &QuotaReservation = hold;
         Reservation {
             counter: &key.counter,
             window: match key.window {
@@ -548,11 +557,11 @@ pub(crate) fn reservations(held: &[Hold]) -> Vec<Reservation<'_>> {
 }
 
 /// Step 3: reserves quota for a call that the policy allowed. A policy's denial is passed on.
-fn judge(
+fn evaluate(
     policy: Option<&Policy>,
-    tally: &mut Tally<'_>,
+    tally: &mut PendingCharges<'_>,
     element: &Element,
-) -> Result<JudgedElement, Rejection> {
+) -> Result<EvaluatedElement, Rejection> {
     match &element.decision {
         Decision::Allow { charges } => {
             // A grant without a policy denies every call, whatever the proposer decided.
@@ -562,17 +571,21 @@ fn judge(
                 .map(|charge| Ok((*charge, row(&policy.limits, charge.limit)?)))
                 .collect();
             match tally.reserve(rows?.into_iter()) {
-                Ok(held) => Ok(JudgedElement::Allow(held, None)),
-                Err(spent) => spent_ruling(policy, spent, tally.t).map(JudgedElement::Deny),
+                Ok(held) => Ok(EvaluatedElement::Allow(held, None)),
+                Err(spent) => spent_ruling(policy, spent, tally.t).map(EvaluatedElement::Deny),
             }
         }
-        Decision::Deny(cause) => cause_ruling(policy, element, *cause).map(JudgedElement::Deny),
+        Decision::Deny(cause) => cause_ruling(policy, element, *cause).map(EvaluatedElement::Deny),
     }
 }
 
-fn spent_ruling(policy: &Policy, spent: Spent, now: Micros) -> Result<Ruling, Rejection> {
+fn spent_ruling(
+    policy: &Policy,
+    spent: ExceededLimit,
+    now: Micros,
+) -> Result<DenialDetails, Rejection> {
     let limit = row(&policy.limits, spent.row)?;
-    Ok(Ruling {
+    Ok(DenialDetails {
         by: DeniedBy::Limit(spent.row),
         rule: limit.rule.clone(),
         pointer: Some(limit.pointer.clone()),
@@ -591,8 +604,8 @@ fn cause_ruling(
     policy: Option<&Policy>,
     element: &Element,
     cause: Cause,
-) -> Result<Ruling, Rejection> {
-    let place = |rule: &str, pointer: Option<&str>| Ruling {
+) -> Result<DenialDetails, Rejection> {
+    let place = |rule: &str, pointer: Option<&str>| DenialDetails {
         by: DeniedBy::Policy(cause),
         rule: rule.into(),
         pointer: pointer.map(String::from),
@@ -602,7 +615,7 @@ fn cause_ruling(
         hint: None,
     };
     match (cause, policy) {
-        (Cause::NoPolicy, None) => Ok(Ruling {
+        (Cause::NoPolicy, None) => Ok(DenialDetails {
             reason: Some("no_policy"),
             ..place("/default", None)
         }),
@@ -615,19 +628,19 @@ fn cause_ruling(
         }
         (Cause::Pin { changed }, Some(_)) => {
             let tool = element.tool.as_deref().unwrap_or_default();
-            Ok(Ruling {
+            Ok(DenialDetails {
                 reason: Some(if changed { "changed" } else { "new" }),
                 ..place(&format!("/pin/{tool}"), None)
             })
         }
         (Cause::NoSchema(rule), Some(policy)) => {
             let row = row(&policy.rules, rule)?;
-            Ok(Ruling {
+            Ok(DenialDetails {
                 reason: Some("no_schema"),
                 ..place(&row.rule, Some(&row.pointer))
             })
         }
-        (Cause::NotCaptured(why), Some(_)) => Ok(Ruling {
+        (Cause::NotCaptured(why), Some(_)) => Ok(DenialDetails {
             reason: Some(why.name()),
             ..place("/audit/required", None)
         }),
@@ -643,7 +656,7 @@ fn cause_ruling(
             Some(policy),
         ) => {
             let row = row(&policy.rules, rule)?;
-            Ok(Ruling {
+            Ok(DenialDetails {
                 reason: indeterminate.then_some("indeterminate"),
                 message: row.message.clone(),
                 ..place(&row.rule, Some(&row.pointer))

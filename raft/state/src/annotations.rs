@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use tollbook_audit::hex;
 
-use crate::applying::{Applying, within};
+use crate::apply_helpers::{CommandStepResult, within};
 use crate::audit_log::Entry;
 use crate::command::{
     AdminCommand, Command, ConsoleCommand, OAuthCommand, ProposedChange, ServerId, ToolCommand,
@@ -51,7 +51,7 @@ impl State {
         entry: &mut Entry,
         actor: &str,
         (server, hash): (ServerId, [u8; 32]),
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let waits = |tool| self.waiting_of(tool).any(|one| one.hash == hash);
         let tool = self.tools_of(server).find(|tool| waits(tool));
@@ -94,7 +94,7 @@ impl State {
             Some(("server", name)) => self.server_by_name(name).is_some(),
             Some(("policy", name)) => self.policy(name).is_some(),
             Some(("grant", name)) => self.grant_by_label(name).is_some(),
-            Some(("role", name)) => self.staff_member(name).is_some(),
+            Some(("role", name)) => self.role_assignment_of(name).is_some(),
             Some(_) | None => true,
         });
         self.annotations.managed = managed;
@@ -122,7 +122,7 @@ impl Command {
         } else if let Self::Admin(inner) = self
             && let AdminCommand::RoleAssign { role, .. } = &**inner
         {
-            ("role", &role.staff.person)
+            ("role", &role.staff.user)
         } else if let Self::OAuth(inner) = self
             && let OAuthCommand::RulesPut { .. } = &**inner
         {

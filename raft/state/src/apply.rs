@@ -4,15 +4,15 @@ use alloc::vec::Vec;
 use core::convert::identity;
 
 use crate::State;
-use crate::applying::ApproverRuling;
+use crate::apply_helpers::ApproverRuling;
 use crate::audit_log::{BatchProposer, Entry, EntryMeta};
 use crate::codec;
 use crate::command::{
-    APPROVAL_TERMS, AdminCommand, Batch, Command, IntentField, IntentParts, LASTING, Micros,
-    OutcomeField, OutcomeParts,
+    APPROVAL_TERMS, AdminCommand, Batch, Command, GARBAGE_COLLECTION, IntentField, IntentParts,
+    Micros, OutcomeField, OutcomeParts,
 };
 use crate::describe;
-use crate::effects::{CommandResult, Effects, NotDecided, Receipts, Rejection, Write};
+use crate::effects::{ApprovalFailure, CommandResult, Effects, Receipts, Rejection, Write};
 use crate::limits;
 use crate::planted::{self, Bug};
 use crate::rows::{AppliedEntry, Membership, Row};
@@ -49,7 +49,7 @@ impl State {
         entry.touch(Row::Meta);
         self.note_clamp(&mut entry);
         // Use the cluster version from before this entry, even if the entry raises it.
-        let lasting = self.version() >= LASTING;
+        let lasting = self.version() >= GARBAGE_COLLECTION;
         if lasting {
             // Collect garbage first, so that expired rows make room for new ones.
             self.forget(&mut entry);
@@ -136,7 +136,7 @@ impl State {
             .into_iter()
             .map(|command| {
                 if self.lacks_approval(&command) {
-                    return CommandResult::NotDecided(NotDecided::Alone);
+                    return CommandResult::NotDecided(ApprovalFailure::Alone);
                 }
                 let may_void = command.may_void_approvals();
                 let result = self.command(entry, place.into(), command);
@@ -329,23 +329,23 @@ impl State {
                 hashes,
             } => self.tools_pin(entry, &actor, server, hashes),
             AdminCommand::Approve {
-                person,
+                user,
                 request,
                 reason,
             } if self.request(&request).is_some() => self.decide(
                 entry,
-                person,
+                user,
                 &request,
                 ApproverRuling::Approve(Some(&reason)),
                 None,
             ),
             AdminCommand::Approve {
-                person,
+                user,
                 request,
                 reason,
             } => self.decide_change(
                 entry,
-                &person,
+                &user,
                 &request,
                 ApproverRuling::Approve(Some(&reason)),
             ),
@@ -440,7 +440,7 @@ mod tests {
 
     /// These commands have version 1, so the test sets the cluster version to 0.
     #[test]
-    fn a_batch_with_a_command_above_the_clusters_version_is_passed_over_whole() {
+    fn a_batch_with_a_command_above_the_cluster_version_is_skipped() {
         let mut state = State::new();
         state.cluster.version = 0;
         let genesis = || {

@@ -5,9 +5,9 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::command::{BatchId, CallId, LASTING, Micros, PolicyDigest};
+use crate::command::{BatchId, CallId, GARBAGE_COLLECTION, Micros, PolicyDigest};
 use crate::effects::{
-    Changed, CommandResult, ElementResult, PayloadWrite, Receipts, Rejection, Sealed, Write,
+    Changed, CommandResult, ElementResult, PayloadWrite, Receipts, Rejection, TreeHead, Write,
 };
 use crate::rows::{Policy, Row};
 use crate::text;
@@ -40,7 +40,7 @@ pub(crate) struct Entry {
     pub(crate) payloads: Vec<PayloadWrite>,
     pub(crate) receipts: Option<Receipts>,
     pub(crate) rejected: Option<Rejection>,
-    pub(crate) sealed: Option<Sealed>,
+    pub(crate) sealed: Option<TreeHead>,
     pub(crate) changed: Changed,
 }
 
@@ -123,9 +123,10 @@ impl State {
         index
     }
 
-    /// The record format to write. Binaries from before `LASTING` can read only version 1.
+    /// The record format to write. Binaries from before `GARBAGE_COLLECTION` can read only version
+    /// 1.
     fn records(&self) -> record::RecordVersion {
-        if self.version() >= LASTING {
+        if self.version() >= GARBAGE_COLLECTION {
             record::RecordVersion::Two
         } else {
             record::RecordVersion::One
@@ -179,7 +180,7 @@ impl State {
             return CommandResult::NothingToSeal;
         };
         entry.frames.push(done.frame);
-        let sealed = Sealed {
+        let sealed = TreeHead {
             size: done.checkpoint.size,
             root: done.checkpoint.root,
             body: done.checkpoint.body().into(),

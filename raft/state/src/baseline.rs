@@ -116,12 +116,12 @@ impl State {
                 .describe_policy(entry, &name, revision)
                 .unwrap_or(Role(String::new())),
             Role(from) => {
-                let mut all = self.staff().skip_while(|staff| staff.person < from);
+                let mut all = self.staff().skip_while(|staff| staff.user < from);
                 if let Some(staff) = all.next() {
-                    let object = ("role", &*staff.person, staff.role.name());
-                    self.describe(entry, object, 0, &self.role_fields(&staff.person));
+                    let object = ("role", &*staff.user, staff.role.name());
+                    self.describe(entry, object, 0, &self.role_fields(&staff.user));
                 }
-                let next = all.next().map(|staff| Role(staff.person.clone()));
+                let next = all.next().map(|staff| Role(staff.user.clone()));
                 next.unwrap_or(Grant(GrantId([0; 12])))
             }
             Grant(from) => {

@@ -36,13 +36,16 @@ pub use tollbook_audit::Micros;
 
 pub use admin::{AdminCommand, ChangeSet, PlanOrigin, ScopedRole, ToolHashes};
 pub use calls::{
-    Cause, Charge, Clear, Decision, Element, Intent, IntentFrom, List, Outcome, Refused, Status,
+    Cause, Charge, Decision, Element, Intent, IntentFrom, List, Outcome, PlaintextArgument,
+    RejectionCounts, Status,
 };
 pub(crate) use capture::generation_of;
 pub use capture::{
     CaptureLevel, CaptureSetting, Captured, Ciphertext, NotCaptured, payload_secret,
 };
-pub use console::{ChangeKind, ConsoleCommand, ProposedChange, SecondPerson, Ticket, TicketHolder};
+pub use console::{
+    ChangeKind, ConsoleCommand, ProposedChange, Ticket, TicketHolder, TwoPersonMode,
+};
 pub use evidence::Pruned;
 pub use export::{
     DeliveryPosition, DestinationKind, DestinationSettings, EventFormat, ExportCommand, LegalHold,
@@ -56,8 +59,8 @@ pub use ids::{
 };
 pub use members::{Genesis, Join, JoinTokenPut};
 pub use oauth::{
-    AuthorizationCode, Connector, CredentialVersion, OAuthCommand, Person, PersonPut, SignInEnd,
-    SignInId, SignedIn, Subject, Terms, TokenPair,
+    AuthorizationCode, Connector, CredentialVersion, OAuthCommand, SignInEnd, SignInId,
+    SignInTerms, SignedIn, SsoUser, SsoUserPut, Subject, TokenPair,
 };
 pub use parts::{NewPart, PartCommand};
 pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
@@ -67,9 +70,9 @@ pub use senders::{SenderBinding, SenderCommand, SenderEvidence, UsedProof, signi
 pub use servers::{ServerOption, ServerPut, Transport, Upstream};
 pub use shadow::{ShadowCommand, ShadowRule, ShadowRuling};
 pub use tools::{
-    APPROVAL_TERMS, Controls, Definition, EARLY_COUNTS, ExactCall, Inspected, Inventory, Label,
-    Labels, ListCaller, Listing, OnChange, OpenRule, Permission, Removal, Staff, StaffRole,
-    TaskOrigin, Tool, ToolCommand, ToolVariants,
+    APPROVAL_TERMS, AdmissionControls, DeferredRule, Definition, EARLY_COUNTS, ExactCall,
+    FilteringExtent, InspectionSummary, Inventory, Label, Labels, ListCaller, Listing, OnChange,
+    Permission, RoleAssignment, StaffRole, TaskOrigin, Tool, ToolCommand, ToolVariants,
 };
 pub use users::{GrantHistory, User, UserCommand, UserId};
 pub use vault::{
@@ -97,7 +100,7 @@ pub struct Batch {
 
 /// The highest cluster version that this binary supports, which it reports in `NodeStart`. A state
 /// with a higher `version` has changes that this binary cannot follow.
-pub const SPEAKS: u16 = 18;
+pub const MAX_CLUSTER_VERSION: u16 = 18;
 /// From this cluster version on, a user has an ID that stays the same under every name.
 pub const USER_IDS: u16 = 18;
 /// From this cluster version on, day keys are encrypted and stay on disk.
@@ -123,7 +126,7 @@ pub const DIGESTS: u16 = 2;
 
 /// From this cluster version on, there are stdio servers, and a `detached` call can still get a
 /// late outcome.
-pub const PROGRAMS: u16 = 3;
+pub const STDIO_SERVERS: u16 = 3;
 
 /// From this cluster version on, an HTTP server can have a transport and allowed networks.
 pub const ENDPOINTS: u16 = 4;
@@ -137,7 +140,7 @@ pub const EVIDENCE: u16 = 5;
 
 /// From this cluster version on, garbage collection removes past counters, expired and revoked
 /// grants, and the day keys of pruned records. Audit records have version 2.
-pub const LASTING: u16 = 6;
+pub const GARBAGE_COLLECTION: u16 = 6;
 
 /// From this cluster version on, each node stores its Raft log in separate files. The state is
 /// unchanged, but older binaries do not open the data directory.
@@ -205,7 +208,7 @@ pub enum Command {
     /// Records a filtered `tools/list`.
     List(List),
     /// Records counts of rejected requests.
-    Refused(Refused),
+    Refused(RejectionCounts),
     /// Reports that the proposing node has started, and closes the calls that its earlier boots
     /// left open. Rejected unless `start` has increased, because the node's disk was then rolled
     /// back or copied.
@@ -268,7 +271,7 @@ pub enum Command {
     IntentClear {
         intent: Intent,
         /// At most `limits::CLEAR` for each of its calls.
-        clear: Vec<Clear>,
+        clear: Vec<PlaintextArgument>,
     },
     /// Stores the key for the commitments of one grant and day. Safe to repeat.
     DayKeyPut {
@@ -352,8 +355,8 @@ pub enum Command {
     IntentSignedIn(IntentFrom, SignedIn),
     /// Changes tool inventories, roles, label counters and approval requests.
     Tools(Box<ToolCommand>),
-    /// Like `IntentFrom` and `IntentSignedIn`, with the [`Controls`] of each call.
-    IntentControlled(IntentFrom, Option<SignedIn>, Vec<Controls>),
+    /// Like `IntentFrom` and `IntentSignedIn`, with the [`AdmissionControls`] of each call.
+    IntentControlled(IntentFrom, Option<SignedIn>, Vec<AdmissionControls>),
     /// Like `OutcomeSent`, for a call whose response has filtering rules or data labels.
     OutcomeInspected {
         outcome: Outcome,
@@ -364,7 +367,7 @@ pub enum Command {
         /// Name and version of each credential that was sent.
         credentials: Vec<(String, u64)>,
         /// The result of response filtering and labelling.
-        inspected: Inspected,
+        inspected: InspectionSummary,
     },
     /// See [`ConsoleCommand`].
     Console(Box<ConsoleCommand>),
@@ -504,7 +507,7 @@ impl Command {
             | Self::IntentFrom(_)
             | Self::OutcomeAsks { .. }
             | Self::PruneBefore { .. }
-            | Self::PolicyRemove { .. } => LASTING,
+            | Self::PolicyRemove { .. } => GARBAGE_COLLECTION,
             Self::Vault(_) | Self::OutcomeSent { .. } => VAULT,
             Self::OAuth(_) | Self::IntentSignedIn(..) => OAUTH,
             Self::Console(command) => command.version(),

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 
 pub use self::two_person::{TOKEN_ACTOR, link_actor};
 use crate::State;
-use crate::applying::ApproverRuling;
+use crate::apply_helpers::ApproverRuling;
 use crate::audit_log::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{ConsoleCommand, Micros, Ticket};
@@ -87,12 +87,12 @@ impl State {
         let (Ok(result) | Err(result)) = match command {
             ConsoleCommand::Propose(id, change, kind) => self.propose(entry, id, change, kind),
             ConsoleCommand::Decide {
-                person,
+                user,
                 request,
                 refusal,
             } => self.decide_change(
                 entry,
-                &person,
+                &user,
                 &request,
                 ApproverRuling::of(refusal.as_deref()),
             ),

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use self::day_set::DaySet;
 pub use self::disk_rows::{DISK_ROWS, DiskDayKey};
-use crate::applying::{Applying, DONE, within};
+use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit_log::Entry;
 use crate::command::{DayKey, GrantId, SealedDayKey};
 use crate::effects::{Bound, CommandResult};
@@ -177,7 +177,7 @@ impl State {
         grant: GrantId,
         keys: Vec<(u32, SealedDayKey)>,
         replaces: bool,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("day keys", keys.len(), limits::DAY_KEYS_PUT)?;
         if !replaces && !self.grants.contains_key(&grant) {
             return Err(CommandResult::NotFound);

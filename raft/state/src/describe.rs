@@ -129,7 +129,7 @@ impl State {
         };
         let upstream = &server.upstream;
         let mut fields = single("name", server.name.clone());
-        if let Upstream::Program {
+        if let Upstream::Stdio {
             command,
             environment,
             writes,
@@ -172,17 +172,17 @@ impl State {
         fields
     }
 
-    pub(crate) fn role_fields(&self, person: &str) -> DescribedFields {
-        let Some(staff) = self.staff_member(person) else {
+    pub(crate) fn role_fields(&self, user: &str) -> DescribedFields {
+        let Some(staff) = self.role_assignment_of(user) else {
             return DescribedFields::new();
         };
-        let source = if self.is_sso_role(person) { "sso" } else { "" };
+        let source = if self.is_sso_role(user) { "sso" } else { "" };
         Vec::from([
             ("role", staff.role.name().into()),
             ("expires", time(Some(staff.expires))),
-            ("servers", self.role_servers(person).join(", ")),
+            ("servers", self.role_servers(user).join(", ")),
             ("source", source.into()),
-            self.user_id_field(person),
+            self.user_id_field(user),
         ])
     }
 
@@ -223,7 +223,7 @@ impl State {
     }
 
     pub(crate) fn two_person_fields(&self) -> DescribedFields {
-        single("mode", self.second_person().name())
+        single("mode", self.two_person().name())
     }
 
     pub(crate) fn capture_fields(&self) -> DescribedFields {

@@ -8,13 +8,13 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::hex;
 
-use crate::applying::{Applying, DONE, within};
+use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit_log::Entry;
 use crate::command::{DeliveryPosition, DestinationSettings, ExportCommand};
 use crate::describe::{DescribedFields, redact};
 use crate::effects::{Bound, CommandResult};
 use crate::rows::Row;
-use crate::{GATE_ACTOR, State, limits};
+use crate::{GATEWAY_ACTOR, State, limits};
 
 /// The result of a command that had nothing to change.
 pub(crate) const UNCHANGED: CommandResult = CommandResult::Put {
@@ -94,7 +94,7 @@ impl State {
             ExportCommand::HoldPut { actor, hold } => self.hold_put(entry, &actor, hold),
             ExportCommand::HoldRemove { actor, name } => self.hold_remove(entry, &actor, &name),
             ExportCommand::PruneExpired { pruned, since } => {
-                self.prune_expired(entry, GATE_ACTOR, pruned, since)
+                self.prune_expired(entry, GATEWAY_ACTOR, pruned, since)
             }
             ExportCommand::PruneUnexported {
                 actor,
@@ -113,7 +113,7 @@ impl State {
         actor: &str,
         (name, settings): (String, DestinationSettings),
         skips_existing: bool,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         within("name", name.len(), limits::NAME_BYTES)?;
         let bytes = crate::codec::encode(&settings).len();
@@ -150,7 +150,12 @@ impl State {
         Ok(DONE)
     }
 
-    fn destination_remove(&mut self, entry: &mut Entry, actor: &str, name: &str) -> Applying {
+    fn destination_remove(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        name: &str,
+    ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let fields = (self.destination_fields(name), Vec::new());
         let removed = self.destinations.remove(name);
@@ -166,7 +171,7 @@ impl State {
         name: String,
         revision: u64,
         position: DeliveryPosition,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let size = self.next_index(entry);
         let found = self.destinations.get_mut(&name);
         let found = found.filter(|one| one.revision == revision);

@@ -34,7 +34,7 @@ pub struct Effects {
     /// stop, because a newer node has applied what this one skipped.
     pub rejected: Option<Rejection>,
     /// A checkpoint that may be signed once the entry is durable.
-    pub sealed: Option<Sealed>,
+    pub sealed: Option<TreeHead>,
     pub changed: Changed,
 }
 
@@ -90,7 +90,7 @@ pub enum CommandResult {
     /// Another server has this name.
     NameTaken { server: ServerId },
     /// An approval, a rejection or a label counter reset was not accepted.
-    NotDecided(NotDecided),
+    NotDecided(ApprovalFailure),
     /// The object that the command names does not exist.
     NotFound,
     /// The call is not open, and cannot get a late outcome.
@@ -116,7 +116,7 @@ pub enum CommandResult {
     /// No correct proposer sends this command. Nothing was recorded or charged.
     Rejected(Rejection),
     /// A checkpoint is ready to be signed.
-    Sealed(Sealed),
+    Sealed(TreeHead),
     /// Open calls were closed as `unknown`.
     Settled {
         /// The number of closed calls.
@@ -176,7 +176,7 @@ impl From<Rejection> for CommandResult {
 
 /// Why an approver's decision, or a change that needs approval, was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum NotDecided {
+pub enum ApprovalFailure {
     /// The approver is the change's author.
     #[error("you cannot approve your own change; ask another approver")]
     Author,
@@ -366,8 +366,8 @@ pub enum Bound {
     Servers,
     /// `limits::ALL_GROUPS_BYTES`.
     Groups,
-    /// `limits::PEOPLE`.
-    People,
+    /// `limits::SSO_USERS`.
+    SsoUsers,
     /// `limits::SIGN_INS`.
     SignIns,
     /// `limits::TOKEN_ROWS`.
@@ -410,7 +410,7 @@ impl Bound {
             Self::Policies => (limits::POLICIES, "policies"),
             Self::Servers => (limits::SERVERS, "servers"),
             Self::Groups => (limits::ALL_GROUPS_BYTES, "bytes of SSO group names"),
-            Self::People => (limits::PEOPLE, "SSO users"),
+            Self::SsoUsers => (limits::SSO_USERS, "SSO users"),
             Self::SignIns => (limits::SIGN_INS, "sign-ins"),
             Self::UsedProofs => (limits::USED_PROOFS, "recent DPoP proofs"),
             Self::TokenRows => (limits::TOKEN_ROWS, "sets of OAuth tokens"),
@@ -490,7 +490,7 @@ pub enum Rejection {
 
 /// A checkpoint to sign: a size of the audit log, and the root hash at that size.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sealed {
+pub struct TreeHead {
     /// The number of records, including the seal record.
     pub size: u64,
     /// The RFC 6962 root hash of those records.

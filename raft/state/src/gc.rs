@@ -12,7 +12,7 @@ use crate::command::{GrantId, Micros, PAYLOADS};
 use crate::evidence::day_of;
 use crate::grants::AdminChange;
 use crate::limits;
-use crate::rows::{Grant, Row, SenderRow, Sweep};
+use crate::rows::{DayKeySweep, Grant, Row, SenderRow};
 use crate::text;
 
 impl Grant {
@@ -125,7 +125,7 @@ impl State {
 
     /// Deletes the next batch of day keys whose records were pruned.
     fn forget_day_keys(&mut self, entry: &mut Entry) {
-        let Some(Sweep { day, upto }) = self.sweep else {
+        let Some(DayKeySweep { day, upto }) = self.sweep else {
             return;
         };
         if self.sealed_keys.prune(entry, day) {
@@ -142,7 +142,7 @@ impl State {
             entry.touch(Row::DayKey(key.0, key.1));
         }
         let upto = keys.last().filter(|_| keys.len() == limits::FORGET_ROWS);
-        self.sweep = upto.map(|upto| Sweep {
+        self.sweep = upto.map(|upto| DayKeySweep {
             day,
             upto: Some(*upto),
         });
@@ -157,7 +157,7 @@ impl State {
         // A call uses the key of the day on which it began, and writes its last record at most a
         // day later.
         let day = day_of(since).saturating_sub(1);
-        self.sweep = Some(Sweep { day, upto: None });
+        self.sweep = Some(DayKeySweep { day, upto: None });
         entry.touch(Row::Sweep);
     }
 }
@@ -169,7 +169,9 @@ mod tests {
     use alloc::vec::Vec;
 
     use crate::audit_log::{Entry, EntryMeta};
-    use crate::command::{GrantId, GrantPut, LASTING, Micros, ServerId, TokenHash, Upstream};
+    use crate::command::{
+        GARBAGE_COLLECTION, GrantId, GrantPut, Micros, ServerId, TokenHash, Upstream,
+    };
     use crate::effects::{Bound, CommandResult};
     use crate::rows::Server;
     use crate::{State, limits};
@@ -196,9 +198,9 @@ mod tests {
     }
 
     #[test]
-    fn where_no_grant_has_room_the_first_that_ended_goes_before_its_time() {
+    fn at_the_grant_limit_the_oldest_ended_grant_is_deleted_early() {
         let mut state = State::new();
-        state.cluster.version = LASTING;
+        state.cluster.version = GARBAGE_COLLECTION;
         let server = Server {
             id: SERVER,
             name: String::new(),

@@ -7,7 +7,7 @@ use crate::audit_log::Entry;
 use crate::command::Genesis;
 use crate::effects::{CommandResult, Rejection};
 use crate::limits;
-use crate::rows::{BookOrigin, Row};
+use crate::rows::{AuditLogOrigin, Row};
 use tollbook_audit::{self as audit, Record};
 
 impl State {
@@ -36,7 +36,7 @@ impl State {
         }
         self.cluster.log_key = Some(genesis.log_key.clone());
         entry.touch(Row::Cluster);
-        self.origin = Some(BookOrigin {
+        self.origin = Some(AuditLogOrigin {
             origin: genesis.origin,
             log_key: genesis.log_key,
             members: genesis.members,

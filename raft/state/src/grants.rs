@@ -2,7 +2,9 @@
 
 use crate::State;
 use crate::audit_log::Entry;
-use crate::command::{GRANT_PARTS, GrantId, GrantPut, GrantRotate, LASTING, ServerId, SignInEnd};
+use crate::command::{
+    GARBAGE_COLLECTION, GRANT_PARTS, GrantId, GrantPut, GrantRotate, ServerId, SignInEnd,
+};
 use crate::describe::{self, BeforeAndAfter, DescribedFields};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
@@ -47,7 +49,7 @@ impl State {
         if !known || !has_server {
             return CommandResult::NotFound;
         }
-        if self.version() >= LASTING
+        if self.version() >= GARBAGE_COLLECTION
             && self.grants.len() >= limits::GRANTS
             && !self.grants.contains_key(&put.grant)
         {

@@ -71,7 +71,7 @@ impl State {
 
     /// Whether a server issued this handle to this grant. False once the handle is evicted.
     #[must_use]
-    pub fn was_handed(&self, grant: &GrantId, handle: &Handle) -> bool {
+    pub fn owns_handle(&self, grant: &GrantId, handle: &Handle) -> bool {
         self.handles.contains_key(&(*grant, *handle))
     }
 }

@@ -19,7 +19,7 @@ impl State {
 
     /// Removes the resumed round. A round can be resumed only once: sending the same input again
     /// starts a new call.
-    pub(crate) fn round_over(&mut self, entry: &mut Entry, asked: &IntentFrom) {
+    pub(crate) fn consume_round(&mut self, entry: &mut Entry, asked: &IntentFrom) {
         if let Some(asks) = asked.resumes {
             self.forget_round(entry, (asked.intent.grant, asks));
         }

@@ -13,7 +13,7 @@ extern crate std;
 mod admit;
 mod annotations;
 mod apply;
-mod applying;
+mod apply_helpers;
 mod audit_log;
 mod baseline;
 pub mod codec;
@@ -67,21 +67,21 @@ pub use console::{TOKEN_ACTOR, link_actor};
 pub use day_keys::{DISK_ROWS, DiskDayKey, StoredDayKey};
 pub use destinations::Destination;
 pub use effects::{
-    AdmittedCall, Bound, Changed, CommandResult, Denial, DenialHint, DeniedBy, Effects,
-    ElementResult, JoinRefusal, NotDecided, PayloadWrite, Receipts, Rejection, Sealed,
-    Unauthorised, Write,
+    AdmittedCall, ApprovalFailure, Bound, Changed, CommandResult, Denial, DenialHint, DeniedBy,
+    Effects, ElementResult, JoinRefusal, PayloadWrite, Receipts, Rejection, TreeHead, Unauthorised,
+    Write,
 };
 pub use load::{LoadError, RowKind, digest_of_objects};
-pub use oauth::GATE_ACTOR;
+pub use oauth::GATEWAY_ACTOR;
 pub use parts::{default_prefix, is_prefix};
 pub use payloads::PayloadFile;
-pub use rows::console::{BrokenGlass, ChangeRequest};
+pub use rows::console::{BreakGlassUse, ChangeRequest};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
 pub use rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
 pub use rows::{
-    AppliedEntry, BookOrigin, Credential, FormerToken, Grant, Hold, JoinToken, JoinedNode, Member,
-    MemberRole, Membership, NodeBoot, OpenCall, PastRevision, Policy, RenewalLease, Server,
-    SettledCall, SignIn, SignInRules, VaultRow,
+    AppliedEntry, AuditLogOrigin, Credential, FormerToken, Grant, JoinToken, JoinedNode, Member,
+    MemberRole, Membership, NodeBoot, OpenCall, PastRevision, Policy, QuotaReservation,
+    RenewalLease, Server, SettledCall, SignIn, SignInRules, VaultRow,
 };
 pub use shadows::ShadowPolicy;
 pub use tools::inventory::ToolState;
@@ -89,7 +89,7 @@ pub use users::{NameCollision, USER_KEYS, UserKey};
 pub use vault::{SHARED, sealed_by};
 
 use command::{CallId, CaptureSetting, DayKey, GrantId, Handle, JoinTokenId, LegalHold, ServerId};
-use rows::{AppliedSequences, CensusProgress, ClusterRow, InputRound, StateMeta, Sweep};
+use rows::{AppliedSequences, CensusProgress, ClusterRow, DayKeySweep, InputRound, StateMeta};
 use vault::CredentialTables;
 
 /// Identifies an input round by its grant and the handle with which the client resumes it.
@@ -100,7 +100,7 @@ type RoundKey = (GrantId, Handle);
 pub struct State {
     meta: StateMeta,
     cluster: ClusterRow,
-    origin: Option<BookOrigin>,
+    origin: Option<AuditLogOrigin>,
     /// `None` until the genesis command is applied.
     head: Option<Head>,
     servers: BTreeMap<ServerId, Server>,
@@ -140,7 +140,7 @@ pub struct State {
     baseline: Option<baseline::BaselineCursor>,
     pruned: Option<Pruned>,
     /// The progress of deleting the day keys of pruned records.
-    sweep: Option<Sweep>,
+    sweep: Option<DayKeySweep>,
     /// Calls whose server has asked for more input.
     rounds: BTreeMap<RoundKey, InputRound>,
     /// An index of `rounds` by the time at which the server asked.
@@ -271,7 +271,7 @@ impl State {
 
     /// The audit log's identity, from its first record; `None` before genesis.
     #[must_use]
-    pub fn genesis(&self) -> Option<&BookOrigin> {
+    pub fn genesis(&self) -> Option<&AuditLogOrigin> {
         self.origin.as_ref()
     }
 

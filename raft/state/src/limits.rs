@@ -64,9 +64,9 @@ pub const COUNTERS_PUT: usize = 256;
 /// Former revisions of a policy that are remembered by digest.
 pub const POLICY_HISTORY: usize = 64;
 
-/// How long a counter outlives its window, in clusters before `LASTING`.
+/// How long a counter outlives its window, in clusters before `GARBAGE_COLLECTION`.
 pub const COUNTER_KEEP_US: u64 = 3_600_000_000;
-/// Counters of past windows that one entry removes, in clusters before `LASTING`.
+/// Counters of past windows that one entry removes, in clusters before `GARBAGE_COLLECTION`.
 pub const PRUNE_COUNTERS: usize = 512;
 /// Counters of past windows that one entry removes. This is more than an entry can create.
 pub const FORGET_COUNTERS: usize = 4096;
@@ -153,9 +153,9 @@ pub const HEADERS: usize = 32;
 /// Bytes of a header's name or reference.
 pub const HEADER_BYTES: usize = 1024;
 /// The number of a stdio server's command words, of its variables, and of its writable directories.
-pub const PROGRAM_WORDS: usize = 64;
+pub const STDIO_WORDS: usize = 64;
 /// Bytes of one such word, variable name, value or directory.
-pub const PROGRAM_WORD_BYTES: usize = 1024;
+pub const STDIO_WORD_BYTES: usize = 1024;
 /// Members in the genesis command: as many as its record can hold.
 pub const GENESIS_MEMBERS: usize = tollbook_audit::limits::MEMBERS_MAX;
 /// Bytes of the log ID.
@@ -164,7 +164,7 @@ pub const ORIGIN_BYTES: usize = tollbook_audit::limits::ORIGIN_BYTES_MAX;
 pub const GENESIS_TEXT_BYTES: usize = 340;
 
 /// SSO users. Removed users count too, but a removal is stored even at the limit.
-pub const PEOPLE: usize = 100_000;
+pub const SSO_USERS: usize = 100_000;
 /// Credentials that hold OAuth tokens of the identity provider or of servers. They are counted
 /// separately from other credentials.
 pub const TOKEN_ROWS: usize = 100_000;

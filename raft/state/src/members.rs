@@ -9,7 +9,7 @@ use crate::audit_log::{BatchProposer, Entry};
 use crate::effects::{CommandResult, Rejection};
 use crate::genesis::{line, too_large};
 use crate::limits;
-use crate::rows::{Lead, MemberRole, Membership, Row};
+use crate::rows::{LeaderTerm, MemberRole, Membership, Row};
 use tollbook_audit::Record;
 use tollbook_audit::record::{ConfigRecord, KeyRecord, Member, NodeRecord};
 
@@ -76,7 +76,7 @@ impl State {
 
     /// Records a change of leader. Called for a blank entry, which is a new leader's first.
     pub(crate) fn lead(&mut self, entry: &mut Entry) {
-        let lead = Some(Lead {
+        let lead = Some(LeaderTerm {
             term: entry.meta.term,
             node: entry.meta.node,
         });

@@ -9,26 +9,26 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::applying::{Applying, DONE, applied, within};
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit_log::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
-    AuthorizationCode, Connector, CredentialId, GrantId, Micros, OAuthCommand, Person, ServerId,
-    SignInId,
+    AuthorizationCode, Connector, CredentialId, GrantId, Micros, OAuthCommand, ServerId, SignInId,
+    SsoUser,
 };
 use crate::effects::CommandResult;
 use crate::rows::oauth::{self as rows, OAuthRow, RenewalLease, SignIn, SignInRules};
 use crate::users::UserKey;
 
 /// The actor name in records of the gateway's own actions.
-pub const GATE_ACTOR: &str = "tollbook";
+pub const GATEWAY_ACTOR: &str = "tollbook";
 
 /// The stored rows and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct OAuthTables {
     rules: Option<SignInRules>,
     /// By key, then by the name as spelled.
-    people: BTreeMap<(UserKey, String), Person>,
+    sso_users: BTreeMap<(UserKey, String), SsoUser>,
     groups_bytes: usize,
     codes: BTreeMap<SignInId, AuthorizationCode>,
     sign_ins: BTreeMap<SignInId, SignIn>,
@@ -42,11 +42,11 @@ pub(crate) struct OAuthTables {
 impl OAuthTables {
     pub(crate) fn rows(&self) -> impl Iterator<Item = OAuthRow> {
         // Sort the names bytewise, because the state's digest depends on the order of rows.
-        let people: BTreeSet<&String> = self.people.keys().map(|(_, name)| name).collect();
+        let sso_users: BTreeSet<&String> = self.sso_users.keys().map(|(_, name)| name).collect();
         self.rules
             .iter()
             .map(|_| OAuthRow::Rules)
-            .chain(people.into_iter().cloned().map(OAuthRow::Person))
+            .chain(sso_users.into_iter().cloned().map(OAuthRow::SsoUser))
             .chain(self.codes.keys().copied().map(OAuthRow::Code))
             .chain(self.sign_ins.keys().copied().map(OAuthRow::SignIn))
             .chain(self.connectors.keys().copied().map(OAuthRow::Connector))
@@ -58,7 +58,7 @@ impl OAuthTables {
             OAuthRow::Code(id) => self.codes.get(id).map(encode),
             OAuthRow::Connector(server) => self.connectors.get(server).map(encode),
             OAuthRow::Lease(id) => self.leases.get(id).map(encode),
-            OAuthRow::Person(owner) => self.people.get(&sso_users::key(owner)).map(encode),
+            OAuthRow::SsoUser(owner) => self.sso_users.get(&sso_users::key(owner)).map(encode),
             OAuthRow::Rules => self.rules.as_ref().map(encode),
             OAuthRow::SignIn(id) => self.sign_ins.get(id).map(encode),
         }
@@ -74,7 +74,7 @@ impl OAuthTables {
             Some(rows::CODE) => self.insert_code(decode(value)?),
             Some(rows::CONNECTOR) => self.insert_connector(decode(value)?),
             Some(rows::LEASE) => self.insert_lease(decode(value)?),
-            Some(rows::PERSON) => self.insert_person(decode(value)?),
+            Some(rows::SSO_USER) => self.insert_sso_user(decode(value)?),
             Some(rows::RULES) => {
                 self.rules = Some(decode(value)?);
                 OAuthRow::Rules
@@ -93,8 +93,8 @@ impl State {
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
             OAuthCommand::RulesPut { actor, text } => self.rules_put(entry, &actor, text),
-            OAuthCommand::PersonPut(put) => self.person_put(entry, put),
-            OAuthCommand::PersonRestore(person) => self.person_restore(entry, &person),
+            OAuthCommand::SsoUserPut(put) => self.sso_user_put(entry, put),
+            OAuthCommand::SsoUserRestore(sso_user) => self.sso_user_restore(entry, &sso_user),
             OAuthCommand::OwnerAllow { actor, owner } => self.owner_allow(entry, &actor, &owner),
             OAuthCommand::CodePut(code) => self.code_put(entry, code),
             OAuthCommand::Redeem {

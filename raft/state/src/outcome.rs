@@ -10,19 +10,20 @@ use crate::State;
 use crate::admit::reservations;
 use crate::audit_log::{BatchProposer, Entry};
 use crate::command::{
-    CallId, Captured, GrantId, Inspected, Micros, Outcome, OutcomeParts, PROGRAMS, Removal, Status,
+    CallId, Captured, FilteringExtent, GrantId, InspectionSummary, Micros, Outcome, OutcomeParts,
+    STDIO_SERVERS, Status,
 };
 use crate::effects::CommandResult;
 use crate::limits;
 use crate::payloads::check_payload;
 use crate::planted::{self, Bug};
-use crate::rows::{Hold, OpenCall, Row, SettledCall};
+use crate::rows::{OpenCall, QuotaReservation, Row, SettledCall};
 use crate::text;
 use tollbook_audit::{self as audit, Record};
 
 /// Why a call is closed without a reported outcome.
 #[derive(Clone, Copy, Debug)]
-enum Closer {
+enum CloseReason {
     /// The call's node has restarted.
     NodeStart,
     /// The leader closes the call after its timeout.
@@ -39,10 +40,10 @@ struct OutcomeToRecord<'a> {
     cause: Option<&'a str>,
     bytes: u64,
     duration_us: u64,
-    refunds: &'a [Hold],
+    refunds: &'a [QuotaReservation],
     late: bool,
     result_commitment: Option<[u8; 32]>,
-    inspected: Option<&'a Inspected>,
+    inspected: Option<&'a InspectionSummary>,
     credentials: &'a [(String, u64)],
     payload: Option<&'a Captured>,
 }
@@ -72,7 +73,7 @@ impl State {
         // `detached`.
         let awaited = match outcome.status {
             Status::Unknown => true,
-            Status::Detached => self.version() >= PROGRAMS,
+            Status::Detached => self.version() >= STDIO_SERVERS,
             Status::Ok
             | Status::ToolError
             | Status::RpcError
@@ -136,20 +137,20 @@ impl State {
         let more = calls.len() > limits::SETTLE_CALLS;
         calls.truncate(limits::SETTLE_CALLS);
         let closed = u64::try_from(calls.len()).expect("a length fits 64 bits");
-        self.close(entry, calls, Closer::Settle);
+        self.close(entry, calls, CloseReason::Settle);
         CommandResult::Settled { closed, more }
     }
 
     /// Closes the calls that earlier boots of this node left open.
     pub(crate) fn close_earlier_boots(&mut self, entry: &mut Entry, by: BatchProposer) {
         let calls = self.open_where(|open| open.node == by.node && open.boot != by.boot);
-        self.close(entry, calls, Closer::NodeStart);
+        self.close(entry, calls, CloseReason::NodeStart);
     }
 
     /// Closes the calls that this boot still has open.
     pub(crate) fn close_boot(&mut self, entry: &mut Entry, by: BatchProposer) {
         let calls = self.open_where(|open| open.node == by.node && open.boot == by.boot);
-        self.close(entry, calls, Closer::Shutdown);
+        self.close(entry, calls, CloseReason::Shutdown);
     }
 
     /// Open calls in the order of their intent records.
@@ -164,11 +165,11 @@ impl State {
         calls
     }
 
-    fn close(&mut self, entry: &mut Entry, calls: Vec<(u64, CallId)>, closer: Closer) {
+    fn close(&mut self, entry: &mut Entry, calls: Vec<(u64, CallId)>, closer: CloseReason) {
         let cause = match closer {
-            Closer::NodeStart => "node_start",
-            Closer::Settle => "settle",
-            Closer::Shutdown => "shutdown",
+            CloseReason::NodeStart => "node_start",
+            CloseReason::Settle => "settle",
+            CloseReason::Shutdown => "shutdown",
         };
         for (_, call) in calls {
             let open = self
@@ -225,8 +226,8 @@ impl State {
             credentials: &credentials,
             inspection: audit::record::ReplyInspection {
                 inspected: removal.map(|removal| match removal {
-                    Removal::Redacted => "redacted",
-                    Removal::Withheld => "withheld",
+                    FilteringExtent::Redacted => "redacted",
+                    FilteringExtent::Withheld => "withheld",
                 }),
                 finds: &finds,
                 delivered_commitment: delivered.as_deref(),
@@ -290,7 +291,7 @@ fn ending<'a>(
     outcome: &Outcome,
     said: &'a OutcomeParts,
     grant: GrantId,
-    refunds: &'a [Hold],
+    refunds: &'a [QuotaReservation],
 ) -> OutcomeToRecord<'a> {
     OutcomeToRecord {
         call: outcome.call,

@@ -14,13 +14,13 @@ use serde::{Deserialize, Serialize};
 
 use tollbook_audit::hex;
 
-use crate::applying::{Applying, DONE, applied, within};
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit_log::Entry;
 use crate::command::{GrantId, GrantPut, NewPart, PartCommand, ServerId, TokenHash};
 use crate::destinations::UNCHANGED;
 use crate::effects::{Bound, CommandResult, Unauthorised};
 use crate::rows::{Grant, Row};
-use crate::{GATE_ACTOR, State, describe, limits, text};
+use crate::{GATEWAY_ACTOR, State, describe, limits, text};
 
 /// The placeholder token hash of a further part. No token hashes to it.
 const PART_TOKEN: TokenHash = TokenHash(*b"tollbook: part of another grant\0");
@@ -221,7 +221,7 @@ impl State {
         actor: &str,
         (id, owner): (GrantId, Option<&str>),
         (prefix, new): (String, NewPart),
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let (grant, mut row) = self.parts_to_change(id)?;
         let is_own = new.id == id;
@@ -288,7 +288,7 @@ impl State {
         actor: &str,
         id: GrantId,
         server: ServerId,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let (mut grant, mut row) = self.parts_to_change(id)?;
         let part = self.parts_of(&grant).find(|(_, one)| one.server == server);
@@ -310,16 +310,16 @@ impl State {
         (owner, rules): (&str, u64),
         new: GrantId,
         allowed: Vec<NewPart>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("servers", allowed.len(), limits::GRANT_SERVERS)?;
         if !self.are_rules(rules) {
             return Err(CommandResult::Stale);
         }
-        let id = self.person_grant(entry, owner, ServerId::ALL, new, None)?;
+        let id = self.sso_user_grant(entry, owner, ServerId::ALL, new, None)?;
         let grant = self.grant(&id).ok_or(CommandResult::NotFound)?.clone();
         let mut ids = Vec::new();
         for part in allowed {
-            match self.person_grant(entry, owner, part.server, part.id, part.policy) {
+            match self.sso_user_grant(entry, owner, part.server, part.id, part.policy) {
                 Ok(id) => ids.push((id, part.server)),
                 Err(
                     CommandResult::Unauthorised(Unauthorised::Revoked) | CommandResult::NotFound,
@@ -341,7 +341,7 @@ impl State {
         }
         let before = self.endpoint_fields(&grant);
         entry.touch(self.parts.insert(GrantParts { grant: id, parts }));
-        applied(self.record_endpoint(entry, GATE_ACTOR, &grant, before))?;
+        applied(self.record_endpoint(entry, GATEWAY_ACTOR, &grant, before))?;
         Ok(DONE)
     }
 

@@ -8,7 +8,7 @@ use crate::effects::{CommandResult, PayloadWrite, Rejection};
 use crate::genesis::too_large;
 use crate::limits;
 use crate::rows::Row;
-use crate::{GATE_ACTOR, State};
+use crate::{GATEWAY_ACTOR, State};
 use tollbook_audit::limits::{PAYLOAD_BYTES_MAX, PAYLOAD_FILE_BYTES_MAX, PAYLOAD_FILE_SPAN_US_MAX};
 use tollbook_audit::record::{PayloadRef, RecordedPayload};
 
@@ -65,7 +65,7 @@ impl State {
         // must not undo an administrator's choice, or expire stored payloads.
         let shortens = setting.retention_us < self.capture().retention_us;
         let is_late = self.capture.is_some() || (shortens && self.payload_file.is_some());
-        let is_ignored = is_late && actor == GATE_ACTOR;
+        let is_ignored = is_late && actor == GATEWAY_ACTOR;
         let changed = !is_ignored && self.capture() != setting;
         if changed {
             let old = self.capture_fields();

@@ -7,38 +7,40 @@ use alloc::vec::Vec;
 
 use crate::State;
 use crate::audit_log::Entry;
-use crate::command::{Account, Charge, Counter, CounterKey, LASTING, LimitRow, Micros, Scope};
+use crate::command::{
+    Account, Charge, Counter, CounterKey, GARBAGE_COLLECTION, LimitRow, Micros, Scope,
+};
 use crate::describe;
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
 use crate::limits;
 use crate::planted::{self, Bug};
-use crate::rows::{Grant, Hold, Row};
+use crate::rows::{Grant, QuotaReservation, Row};
 use crate::windows;
 
 /// The amounts that one intent would reserve, on top of the current counters.
 #[derive(Debug)]
-pub(crate) struct Tally<'a> {
+pub(crate) struct PendingCharges<'a> {
     state: &'a State,
     grant: &'a Grant,
     pub(crate) t: Micros,
     added: BTreeMap<CounterKey, u64>,
     /// Reservations from an earlier round of the call, which are not charged again.
-    kept: Vec<Hold>,
+    kept: Vec<QuotaReservation>,
 }
 
 /// The quota reservations of one call.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct CallReservations {
     /// Carried over from an earlier round.
-    pub(crate) kept: Vec<Hold>,
+    pub(crate) kept: Vec<QuotaReservation>,
     /// Charged in this round.
-    pub(crate) new: Vec<Hold>,
+    pub(crate) new: Vec<QuotaReservation>,
 }
 
 /// The first limit, in policy order, that denies a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Spent {
+pub(crate) struct ExceededLimit {
     pub(crate) row: u32,
     pub(crate) why: LimitFailure,
 }
@@ -54,8 +56,13 @@ pub(crate) enum LimitFailure {
     OverMax,
 }
 
-impl<'a> Tally<'a> {
-    pub(crate) fn new(state: &'a State, grant: &'a Grant, t: Micros, kept: Vec<Hold>) -> Self {
+impl<'a> PendingCharges<'a> {
+    pub(crate) fn new(
+        state: &'a State,
+        grant: &'a Grant,
+        t: Micros,
+        kept: Vec<QuotaReservation>,
+    ) -> Self {
         Self {
             state,
             grant,
@@ -70,12 +77,12 @@ impl<'a> Tally<'a> {
     pub(crate) fn reserve<'r>(
         &mut self,
         charges: impl Iterator<Item = (Charge, &'r LimitRow)>,
-    ) -> Result<Held, Spent> {
-        let mut held = Held::default();
+    ) -> Result<CallReservations, ExceededLimit> {
+        let mut held = CallReservations::default();
         for (charge, limit) in charges {
             if let Err(why) = self.reserve_one(charge, limit, &mut held) {
                 self.undo(held);
-                return Err(Spent {
+                return Err(ExceededLimit {
                     row: charge.limit,
                     why,
                 });
@@ -88,7 +95,7 @@ impl<'a> Tally<'a> {
         &mut self,
         charge: Charge,
         limit: &LimitRow,
-        held: &mut Held,
+        held: &mut CallReservations,
     ) -> Result<(), LimitFailure> {
         let amount = charge.amount.filter(|amount| *amount <= limits::AMOUNT_MAX);
         let amount = amount.ok_or(LimitFailure::Amount)?;
@@ -113,12 +120,12 @@ impl<'a> Tally<'a> {
         }
         let added = added.checked_add(amount).ok_or(LimitFailure::Max)?;
         self.added.insert(key.clone(), added);
-        held.new.push(Hold { key, amount });
+        held.new.push(QuotaReservation { key, amount });
         Ok(())
     }
 
     /// Takes up to `amount` from an earlier round's reservation of this counter, in any window.
-    fn take_kept(&mut self, key: &CounterKey, amount: u64) -> Option<Hold> {
+    fn take_kept(&mut self, key: &CounterKey, amount: u64) -> Option<QuotaReservation> {
         let is_same = |of: &CounterKey| {
             (of.window, &of.account, &of.counter) == (key.window, &key.account, &key.counter)
         };
@@ -127,10 +134,10 @@ impl<'a> Tally<'a> {
         let amount = amount.min(hold.amount);
         hold.amount = hold.amount.saturating_sub(amount);
         let key = hold.key.clone();
-        (amount > 0).then_some(Hold { key, amount })
+        (amount > 0).then_some(QuotaReservation { key, amount })
     }
 
-    fn undo(&mut self, held: Held) {
+    fn undo(&mut self, held: CallReservations) {
         for hold in &held.new {
             if let Some(added) = self.added.get_mut(&hold.key) {
                 *added = added.saturating_sub(hold.amount);
@@ -179,7 +186,7 @@ impl State {
         now: Micros,
     ) -> impl Iterator<Item = (&'s LimitRow, u64)> {
         let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
-        let tally = Tally::new(self, grant, now, Vec::new());
+        let tally = PendingCharges::new(self, grant, now, Vec::new());
         policy
             .into_iter()
             .flat_map(|policy| &policy.limits)
@@ -204,12 +211,16 @@ impl State {
 
     /// Refunds reservations to the windows that were charged, never below zero. A window whose
     /// counter has been deleted gets nothing. Returns the refunds to record.
-    pub(crate) fn refund(&mut self, entry: &mut Entry, held: Vec<Hold>) -> Vec<Hold> {
+    pub(crate) fn refund(
+        &mut self,
+        entry: &mut Entry,
+        held: Vec<QuotaReservation>,
+    ) -> Vec<QuotaReservation> {
         let mut refunds = Vec::new();
         for hold in held {
             let Some(used) = self.counters.get_mut(&hold.key) else {
                 // The window has expired and its counter is gone, but the refund is still recorded.
-                refunds.extend((self.version() >= LASTING).then_some(hold));
+                refunds.extend((self.version() >= GARBAGE_COLLECTION).then_some(hold));
                 continue;
             };
             let amount = hold.amount.min(*used);
@@ -218,7 +229,7 @@ impl State {
                 *used = used.saturating_sub(amount);
             }
             entry.touch(Row::Counter(hold.key.clone()));
-            refunds.push(Hold {
+            refunds.push(QuotaReservation {
                 key: hold.key,
                 amount,
             });
@@ -271,7 +282,8 @@ impl State {
         }
     }
 
-    /// Like `forget_counters`, but an hour after the window ends, as clusters before `LASTING` do.
+    /// Like `forget_counters`, but an hour after the window ends, as clusters before
+    /// `GARBAGE_COLLECTION` do.
     pub(crate) fn prune_counters(&mut self, entry: &mut Entry) {
         for _ in 0..limits::PRUNE_COUNTERS {
             let Some(oldest) = self.counters.first_entry() else {

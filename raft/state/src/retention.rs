@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::applying::{Applying, DONE, applied, within};
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit_log::Entry;
 use crate::command::{GrantId, LegalHold, Micros, Pruned, USER_IDS, User, UserId};
 use crate::describe::{self, DescribedFields};
@@ -114,7 +114,7 @@ impl State {
         actor: &str,
         pruned: Pruned,
         since: Micros,
-    ) -> Applying {
+    ) -> CommandStepResult {
         if self.pruning_due(entry.t).is_none_or(|end| end < since) {
             return Err(CommandResult::Stale);
         }
@@ -133,7 +133,7 @@ impl State {
         actor: &str,
         (pruned, since): (Pruned, Micros),
         reason: &str,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("reason", reason.len(), limits::REASON_BYTES)?;
         self.check_not_held(Some(since))?;
         let before = pruned.before;
@@ -155,7 +155,7 @@ impl State {
         entry: &mut Entry,
         actor: &str,
         retention_us: Option<u64>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         if self.retention_us() == retention_us {
             return Ok(UNCHANGED);
@@ -171,7 +171,12 @@ impl State {
         Ok(DONE)
     }
 
-    pub(crate) fn hold_put(&mut self, entry: &mut Entry, actor: &str, hold: LegalHold) -> Applying {
+    pub(crate) fn hold_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        hold: LegalHold,
+    ) -> CommandStepResult {
         for name in hold
             .users
             .iter()
@@ -197,7 +202,12 @@ impl State {
         Ok(DONE)
     }
 
-    pub(crate) fn hold_remove(&mut self, entry: &mut Entry, actor: &str, name: &str) -> Applying {
+    pub(crate) fn hold_remove(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        name: &str,
+    ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let fields = (self.hold_fields(name), Vec::new());
         let removed = self.legal_holds.remove(name);

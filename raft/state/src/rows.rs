@@ -9,7 +9,7 @@
 //! | `d` | key of a grant's day | grant id, day (4 bytes, big endian) |
 //! | `e` | progress of the census | |
 //! | `f` | a grant's `gs` at the last census | grant id |
-//! | `g` | [`BookOrigin`] of the log | |
+//! | `g` | [`AuditLogOrigin`] of the log | |
 //! | `h` | handle that a server issued to a grant | grant id, hash |
 //! | `i` | [`OpenCall`] | call id |
 //! | `j` | [`JoinToken`] | token id |
@@ -251,7 +251,7 @@ impl VaultRow {
 
 /// One call's reservation on one quota counter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hold {
+pub struct QuotaReservation {
     pub key: CounterKey,
     pub amount: u64,
 }
@@ -270,7 +270,7 @@ pub struct OpenCall {
     /// The index of the call's intent record.
     pub index: u64,
     /// The call's quota reservations.
-    pub held: Vec<Hold>,
+    pub held: Vec<QuotaReservation>,
 }
 
 /// A call closed as `unknown` or `detached`, whose late outcome would still be recorded.
@@ -284,7 +284,7 @@ pub struct SettledCall {
 
 /// The audit log's identity, from its genesis record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BookOrigin {
+pub struct AuditLogOrigin {
     /// The log ID: the origin line of C2SP checkpoints.
     pub origin: String,
     /// C2SP verifier key of the log.
@@ -402,7 +402,7 @@ pub(crate) struct ClusterRow {
     /// The cluster version. Only commands up to this version are applied.
     pub(crate) version: u16,
     /// The newest leader whose first entry was applied.
-    pub(crate) lead: Option<Lead>,
+    pub(crate) lead: Option<LeaderTerm>,
     /// C2SP verifier key of the log; none before genesis.
     pub(crate) log_key: Option<String>,
 }
@@ -423,7 +423,7 @@ impl Default for ClusterRow {
 
 /// A leader and its term. A later leader compares greater, even within one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Lead {
+pub(crate) struct LeaderTerm {
     pub(crate) term: u64,
     pub(crate) node: u32,
 }
@@ -484,12 +484,12 @@ pub(crate) struct InputRound {
     #[serde(with = "micros")]
     pub(crate) asked: Micros,
     /// The quota reservations that carry over to the next round.
-    pub(crate) held: Vec<Hold>,
+    pub(crate) held: Vec<QuotaReservation>,
 }
 
 /// The progress of deleting the day keys of pruned records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Sweep {
+pub(crate) struct DayKeySweep {
     /// The first day whose keys stay.
     pub(crate) day: u32,
     /// The last key that was examined.

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::applying::{Applying, DONE, within};
+use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit_log::Entry;
 use crate::command::{GrantId, SenderBinding, SenderCommand, SignInId, UsedProof};
 use crate::effects::{Bound, CommandResult};
@@ -92,7 +92,7 @@ impl SenderTables {
         }
     }
 
-    fn use_proof(&mut self, entry: &mut Entry, proof: UsedProof) -> Applying {
+    fn use_proof(&mut self, entry: &mut Entry, proof: UsedProof) -> CommandStepResult {
         self.forget_proofs(entry);
         // Reject expired proofs by the replicated time, because they may have been removed from the
         // set.
@@ -121,7 +121,11 @@ impl State {
         self.senders.keys.get(id).map(String::as_str)
     }
 
-    pub(crate) fn sender_command(&mut self, entry: &mut Entry, command: SenderCommand) -> Applying {
+    pub(crate) fn sender_command(
+        &mut self,
+        entry: &mut Entry,
+        command: SenderCommand,
+    ) -> CommandStepResult {
         match command {
             SenderCommand::Bind {
                 actor,
@@ -152,7 +156,7 @@ impl State {
         actor: &str,
         id: GrantId,
         binding: SenderBinding,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let certificate = binding.certificate.as_ref().map_or(0, String::len);
         within("certificate", certificate, limits::SUBJECT_BYTES)?;

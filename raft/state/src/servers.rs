@@ -209,17 +209,17 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
                 too_large("header", text.len(), limits::HEADER_BYTES)?;
             }
         }
-        Upstream::Program {
+        Upstream::Stdio {
             command,
             environment,
             writes,
         } => {
-            too_large("command", command.len(), limits::PROGRAM_WORDS)?;
-            too_large("environment", environment.len(), limits::PROGRAM_WORDS)?;
-            too_large("writes", writes.len(), limits::PROGRAM_WORDS)?;
+            too_large("command", command.len(), limits::STDIO_WORDS)?;
+            too_large("environment", environment.len(), limits::STDIO_WORDS)?;
+            too_large("writes", writes.len(), limits::STDIO_WORDS)?;
             let pairs = environment.iter().flat_map(|(name, value)| [name, value]);
             for text in command.iter().chain(writes).chain(pairs) {
-                too_large("program", text.len(), limits::PROGRAM_WORD_BYTES)?;
+                too_large("program", text.len(), limits::STDIO_WORD_BYTES)?;
             }
         }
     }

@@ -4,9 +4,9 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use tollbook_audit::record::ShadowVerdict;
+use tollbook_audit::record::ShadowDecision;
 
-use crate::applying::{Applying, DONE, within};
+use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit_log::Entry;
 use crate::command::{Micros, PolicyDigest, ShadowCommand, ShadowRule, ShadowRuling};
 use crate::describe::{self, DescribedFields};
@@ -77,7 +77,7 @@ impl State {
         result
     }
 
-    fn shadow_put(&mut self, entry: &mut Entry, shadow: &ShadowPolicy) -> Applying {
+    fn shadow_put(&mut self, entry: &mut Entry, shadow: &ShadowPolicy) -> CommandStepResult {
         let name = &*shadow.name;
         within("actor", shadow.author.len(), limits::NAME_BYTES)?;
         within("text", shadow.text.len(), limits::POLICY_BYTES)?;
@@ -113,17 +113,17 @@ impl State {
     }
 
     /// Completes a shadow's decision with the label counters. Call it before the call is counted.
-    pub(crate) fn shadow_verdict<'r>(
+    pub(crate) fn shadow_decision<'r>(
         &self,
         grant: &Grant,
         ruling: &'r ShadowRuling,
-    ) -> Option<ShadowVerdict<'r>> {
+    ) -> Option<ShadowDecision<'r>> {
         let shadow = self.shadow(grant.policy.as_deref()?)?;
         (shadow.digest == ruling.digest).then_some(())?;
         let decision = |rule: &ShadowRule| {
             let account = self.account_of(grant);
             let mut seen = rule.seen.iter();
-            match seen.all(|(label, least)| self.seen_under(&account, label) >= *least) {
+            match seen.all(|(label, least)| self.label_total(&account, label) >= *least) {
                 true if rule.asks => Some((1, "ask")),
                 true => Some((0, "deny")),
                 false => rule.has_uncounted_label.then_some((2, "unknown")),
@@ -132,7 +132,7 @@ impl State {
         let rules = ruling.rules.iter();
         let applying = rules.filter_map(|rule| Some((decision(rule)?, &*rule.rule)));
         let first = applying.min_by_key(|((rank, _), _)| *rank);
-        Some(ShadowVerdict {
+        Some(ShadowDecision {
             decision: first.map_or("allow", |((_, decision), _)| decision),
             rule: first.map(|(_, rule)| rule),
         })

@@ -57,7 +57,7 @@ mod tests {
     use crate::command::GrantId;
 
     #[test]
-    fn ids_are_spelt_as_people_spell_them() {
+    fn ids_are_formatted_as_uuid_base62_or_hex() {
         let id = core::array::from_fn(|at| u8::try_from(at * 16 + at).unwrap());
         assert_eq!(uuid(&id), "00112233-4455-6677-8899-aabbccddeeff");
         assert_eq!(grant(&GrantId(*b"abcDEF012345")), "abcDEF012345");

@@ -16,12 +16,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::applying::ApproverRuling;
+use crate::apply_helpers::ApproverRuling;
 use crate::audit_log::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
-    Account, GrantId, Handle, Inventory, Micros, PolicyDigest, ServerId, Staff, TaskOrigin, Tool,
-    ToolCommand, ToolVariants,
+    Account, GrantId, Handle, Inventory, Micros, PolicyDigest, RoleAssignment, ServerId,
+    TaskOrigin, Tool, ToolCommand, ToolVariants,
 };
 use crate::effects::CommandResult;
 use crate::rows::tools::{
@@ -44,7 +44,7 @@ pub(crate) struct ToolTables {
     sums: BTreeMap<Account, Box<[u8]>>,
     /// An index of `sums` by each account's latest hour.
     sums_by_hour: BTreeSet<(u64, Account)>,
-    staff: BTreeMap<String, Staff>,
+    staff: BTreeMap<String, RoleAssignment>,
     role_terms: BTreeMap<String, RoleTerms>,
     pinned: BTreeMap<ServerId, PinnedHashes>,
     tasks: BTreeMap<(GrantId, Handle), TaskOrigin>,
@@ -72,9 +72,9 @@ impl ToolTables {
         match row {
             ToolRow::Inventory(server) => self.inventories.get(server).map(encode),
             ToolRow::Pinned(server) => self.pinned.get(server).map(encode),
-            ToolRow::RoleTerms(person) => self.role_terms.get(person).map(encode),
+            ToolRow::RoleTerms(user) => self.role_terms.get(user).map(encode),
             ToolRow::Request(id) => self.requests.get(id).map(ApprovalRequest::to_row),
-            ToolRow::Staff(person) => self.staff.get(person).map(encode),
+            ToolRow::Staff(user) => self.staff.get(user).map(encode),
             ToolRow::Sums(account) => self.sums.get(account).map(|sums| encode(&(account, sums))),
             ToolRow::Task(grant, handle) => self.tasks.get(&(*grant, *handle)).map(encode),
             ToolRow::TaskPolicy(digest) => self.task_policies.get(digest).map(encode),
@@ -131,28 +131,28 @@ impl State {
                 staff,
                 replaces,
             } => self.role_put(entry, &actor, staff, replaces),
-            ToolCommand::RoleRemove { actor, person } => self
-                .check_dispensable(&person)
-                .map(|()| self.role_remove(entry, &actor, &person)),
+            ToolCommand::RoleRemove { actor, user } => self
+                .check_approver_removable(&user)
+                .map(|()| self.role_remove(entry, &actor, &user)),
             ToolCommand::Decide {
-                person,
+                user,
                 request,
                 refusal,
             } => self.decide(
                 entry,
-                person,
+                user,
                 &request,
                 ApproverRuling::of(refusal.as_deref()),
                 None,
             ),
             ToolCommand::Reject {
-                person,
+                user,
                 request,
                 reason,
                 message,
             } => self.decide(
                 entry,
-                person,
+                user,
                 &request,
                 ApproverRuling::Reject(&reason),
                 Some(message),

@@ -19,10 +19,10 @@ use alloc::vec::Vec;
 use tollbook_audit::fold_letter;
 
 use crate::State;
-use crate::applying::{Applying, DONE};
+use crate::apply_helpers::{CommandStepResult, DONE};
 use crate::audit_log::Entry;
 use crate::command::{Account, CounterKey, UserCommand};
-use crate::rows::{Grant, Hold, Row};
+use crate::rows::{Grant, QuotaReservation, Row};
 
 /// From this cluster version on, user names are compared without letter case.
 pub const USER_KEYS: u16 = 13;
@@ -73,7 +73,11 @@ pub struct NameCollision<'s> {
 }
 
 impl State {
-    pub(crate) fn user_command(&mut self, entry: &mut Entry, command: UserCommand) -> Applying {
+    pub(crate) fn user_command(
+        &mut self,
+        entry: &mut Entry,
+        command: UserCommand,
+    ) -> CommandStepResult {
         match command {
             UserCommand::Import { users, grants } => self.import_users(entry, users, grants),
             UserCommand::Erase {
@@ -92,7 +96,7 @@ impl State {
     /// Whether two names belong to one user.
     #[must_use]
     pub fn is_same_user(&self, one: &str, other: &str) -> bool {
-        let account = |name| self.person(name).map(|person| &person.owner);
+        let account = |name| self.sso_user(name).map(|sso_user| &sso_user.owner);
         one == other
             || (self.version() >= USER_KEYS
                 && UserKey::matches(one, other)
@@ -109,8 +113,8 @@ impl State {
     #[must_use]
     pub fn has_user(&self, name: &str) -> bool {
         let is_it = |owner: Option<&str>| owner == Some(name);
-        self.person(name).is_some_and(|one| one.owner == name)
-            || self.staff().any(|one| one.person == name)
+        self.sso_user(name).is_some_and(|one| one.owner == name)
+            || self.staff().any(|one| one.user == name)
             || self.grants().any(|one| is_it(one.owner.as_deref()))
             || self.credentials().any(|one| is_it(one.owner.as_deref()))
     }
@@ -130,7 +134,7 @@ impl State {
     /// All collisions that are left from earlier versions.
     #[must_use]
     pub fn name_collisions(&self) -> Vec<NameCollision<'_>> {
-        let accounts = self.people().map(|person| (&*person.owner, None));
+        let accounts = self.sso_users().map(|sso_user| (&*sso_user.owner, None));
         let credentials = self.credentials().filter(|one| !one.is_oauth());
         let credentials =
             credentials.filter_map(|one| Some((one.owner.as_deref()?, Some(&*one.name))));
@@ -195,7 +199,7 @@ fn moved_counter(key: &CounterKey, moved: AccountMove<'_>) -> Option<CounterKey>
 }
 
 /// Returns whether any hold changed.
-fn move_holds(holds: &mut [Hold], moved: AccountMove<'_>) -> bool {
+fn move_holds(holds: &mut [QuotaReservation], moved: AccountMove<'_>) -> bool {
     let mut changed = false;
     for hold in holds {
         if let Some(key) = moved_counter(&hold.key, moved) {

@@ -285,7 +285,7 @@ impl State {
         for name in theirs {
             self.credential_remove(entry, actor, &name, Some(owner));
         }
-        self.person_remove(entry, owner);
+        self.sso_user_remove(entry, owner);
         self.role_remove(entry, actor, owner);
         if self.version() >= CHANGE_SETS {
             self.void_changes_of(entry, owner);

@@ -10,27 +10,27 @@ use crate::read::{ChangeView, RecordText, RecordView};
 
 /// The active revision of each grant, server and policy that the records so far have named.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct InForce {
-    grants: RevisionsInForce,
-    servers: RevisionsInForce,
-    policies: RevisionsInForce,
+pub(crate) struct ActiveRevisions {
+    grants: ActiveRevisionMap,
+    servers: ActiveRevisionMap,
+    policies: ActiveRevisionMap,
     /// Earlier records are unavailable, or belong to a log that this one continues. An object that
     /// no record describes may have been created there.
     continues: bool,
 }
 
 /// By ID or name; `None` means revoked or removed.
-type RevisionsInForce = BTreeMap<String, Option<RevisionInForce>>;
+type ActiveRevisionMap = BTreeMap<String, Option<ActiveRevision>>;
 
 #[derive(Clone, Debug)]
-struct RevisionInForce {
+struct ActiveRevision {
     revision: u64,
     /// The digest named by the first call that was decided under this revision, if any.
     digest: Option<String>,
 }
 
-impl InForce {
-    pub(crate) const fn begin_within(&mut self) {
+impl ActiveRevisions {
+    pub(crate) const fn allow_missing_start(&mut self) {
         self.continues = true;
     }
 
@@ -66,7 +66,7 @@ impl InForce {
             "policy" => &mut self.policies,
             _ => return,
         };
-        let row = RevisionInForce {
+        let row = ActiveRevision {
             revision: change.revision,
             digest: None,
         };
@@ -77,7 +77,7 @@ impl InForce {
 
 /// Whether the revision and digest that a call names are the active ones.
 fn holds(
-    rows: &mut RevisionsInForce,
+    rows: &mut ActiveRevisionMap,
     name: RecordText<'_>,
     revision: Option<u64>,
     digest: Option<RecordText<'_>>,

@@ -38,7 +38,7 @@ impl Calls {
         self.open.iter()
     }
 
-    pub(crate) const fn begin_within(&mut self) {
+    pub(crate) const fn allow_missing_start(&mut self) {
         self.within = true;
     }
 

@@ -33,12 +33,12 @@ use crate::layout::{
 };
 use crate::limits::{NOTE_BYTES_MAX, TRUST_BYTES_MAX};
 use crate::note::NoteError;
-use crate::report::{BookVerdict, Report, TrustOrigin, TrustSource};
+use crate::report::{Report, TrustOrigin, TrustSource, VerificationResult};
 use crate::tree::{Tree, leaf_hash};
 use crate::trust::{Trust, TrustError, TrustFault};
 use crate::verify::{
-    CheckpointHolder, ClientReceipt, Depth, NoteFile, Stop, TileFault, VerifiedCheckpoint,
-    Verifier, VerifyExtent,
+    CheckpointHolder, ClientReceipt, Depth, NoteFile, TileFault, VerifiedCheckpoint, Verifier,
+    VerifyExtent, VerifyFailure,
 };
 use crate::{hex, text_files};
 
@@ -46,19 +46,19 @@ use self::read::{ReadSettings, SegmentSource};
 use self::tiles::Tiles;
 
 pub use check_proof::{CheckError, CheckedProof, check_disclosure, check_proof};
-pub use cleanup::{remove_lowest_tiles, thin_notes};
+pub use cleanup::{remove_lowest_tiles, thin_checkpoints};
 pub use durable::{sync_parents, sync_tree, sync_tree_and_files};
 pub(crate) use partial::PartialRecords;
 pub use partial::is_partial;
-pub use progress::{CheckedBytes, shown_on_terminal};
+pub use progress::{CheckedBytes, terminal_progress_bar};
 pub(crate) use prove::read_checkpoint;
-pub use prove::{ProveError, RecordToProve, prove, prove_growth, prove_growth_from};
-pub use prune::{DeletedFiles, Edge, PruneError, begins_at, edge, prune, time_at};
+pub use prove::{ProveError, RecordToProve, prove, prove_consistency, prove_consistency_from};
+pub use prune::{DeletedFiles, PruneError, TreeEdge, begins_at, edge, prune, time_at};
 pub use records::{Records, RecordsError, segments};
 pub use tiles::TileWriter;
 pub use witness::{
-    WitnessError, attach, attach_trusted, cosign, make_witness_key, read_cosigned, read_kept,
-    read_request,
+    WitnessError, attach, attach_trusted, cosign, create_witness_key, read_cosigned, read_request,
+    read_saved_checkpoint,
 };
 
 /// Bytes to read at once: more than the longest frame, so that each read makes progress.
@@ -114,13 +114,13 @@ pub fn verify(dir: &Path, options: &VerifyOptions) -> Report {
         Ok(sources) => sources.verify(options),
         Err(stop) => Report::of_stop(options.depth, stop),
     };
-    let mut report = by(Skipped::Tiles);
+    let mut report = by(SkippedTreeSource::Tiles);
     let check = report.finding.as_ref().map(|finding| finding.check);
     // Tiles are not authenticated, so the fault may be theirs. If so, retry from the records.
     let is_doubtful = matches!(check, Some(Check::Root { .. } | Check::Read));
     let begins = || segments(dir).is_ok_and(|segments| segments.first() == Some(&0));
     if options.from.is_some() && is_doubtful && begins() {
-        report = by(Skipped::Records);
+        report = by(SkippedTreeSource::Records);
     }
     report.known = options.known.is_some();
     restored::explain(dir, options, &mut report);
@@ -129,7 +129,7 @@ pub fn verify(dir: &Path, options: &VerifyOptions) -> Report {
 
 /// The source of the Merkle tree of the records that are skipped.
 #[derive(Clone, Copy, Debug)]
-enum Skipped {
+enum SkippedTreeSource {
     Tiles,
     Records,
 }
@@ -167,7 +167,11 @@ struct VerifyInputs {
 }
 
 impl VerifyInputs {
-    fn find(dir: &Path, options: &VerifyOptions, by: Skipped) -> Result<Self, Stop> {
+    fn find(
+        dir: &Path,
+        options: &VerifyOptions,
+        by: SkippedTreeSource,
+    ) -> Result<Self, VerifyFailure> {
         let log = log_dir(dir);
         // Fail early if the folder is missing or unreadable.
         let segments = log.join(SEGMENTS);
@@ -305,7 +309,7 @@ impl VerifyInputs {
 
 /// Puts the archive's segments that are older than the log's first one before those of the log.
 /// Returns the archive's segment folder, and the log's first segment.
-fn add_archived(archive: &Path, segments: &mut Vec<u64>) -> Result<(PathBuf, u64), Stop> {
+fn add_archived(archive: &Path, segments: &mut Vec<u64>) -> Result<(PathBuf, u64), VerifyFailure> {
     let (folder, first) = (archive.join(SEGMENTS), segments.first().copied());
     // It has no segment folder until something is archived.
     fs::read_dir(archive).map_err(|error| unreadable(archive, &error))?;
@@ -320,7 +324,7 @@ fn open_held(
     log: &Path,
     trust: &Trust,
     options: &VerifyOptions,
-) -> Result<Vec<VerifiedCheckpoint>, Stop> {
+) -> Result<Vec<VerifiedCheckpoint>, VerifyFailure> {
     let mut held = Vec::new();
     if let Some(known) = &options.known {
         let text = read_lines(known, NOTE_BYTES_MAX);
@@ -377,7 +381,12 @@ pub(crate) fn tree_before(dir: &Path, size: u64) -> io::Result<Tree> {
 
 /// Drops the segments before the one that holds `from`. Returns the tree of the earlier records, if
 /// any.
-fn skip(log: &Path, segments: &mut Vec<u64>, from: u64, by: Skipped) -> Result<Option<Tree>, Stop> {
+fn skip(
+    log: &Path,
+    segments: &mut Vec<u64>,
+    from: u64,
+    by: SkippedTreeSource,
+) -> Result<Option<Tree>, VerifyFailure> {
     let before = segments.partition_point(|first_index| *first_index <= from);
     drop(segments.drain(..before.saturating_sub(1)));
     let first = segments.first().copied().unwrap_or(0);
@@ -385,8 +394,8 @@ fn skip(log: &Path, segments: &mut Vec<u64>, from: u64, by: Skipped) -> Result<O
         return Ok(None);
     }
     let (tree, folder) = match by {
-        Skipped::Tiles => (Tiles::of(log).tree(0..first), TILES),
-        Skipped::Records => (tree_of_records(log, first), SEGMENTS),
+        SkippedTreeSource::Tiles => (Tiles::of(log).tree(0..first), TILES),
+        SkippedTreeSource::Records => (tree_of_records(log, first), SEGMENTS),
     };
     tree.map(Some)
         .map_err(|error| unreadable(&log.join(folder), &error))
@@ -447,13 +456,13 @@ pub(crate) fn trust_path(
 
 /// The default trust file of a data directory or a log directory.
 #[must_use]
-pub fn trust_beside(dir: &Path) -> PathBuf {
+pub fn default_trust_path(dir: &Path) -> PathBuf {
     trust_path(dir, &log_dir(dir), &VerifyOptions::default()).0
 }
 
 /// The numbers in a folder's file names, ascending. Other names are ignored, and a missing folder
 /// counts as empty.
-fn names(folder: &Path, parse: fn(&str) -> Option<u64>) -> Result<Vec<u64>, Stop> {
+fn names(folder: &Path, parse: fn(&str) -> Option<u64>) -> Result<Vec<u64>, VerifyFailure> {
     list(folder, parse).map_err(|error| unreadable(folder, &error))
 }
 
@@ -472,7 +481,7 @@ pub(crate) fn list(folder: &Path, parse: fn(&str) -> Option<u64>) -> io::Result<
 
 /// Reads one of the log's own checkpoints. Copying may have changed its line endings, so it is
 /// normalised like any other text.
-fn read_note(path: &Path) -> Result<Vec<u8>, Stop> {
+fn read_note(path: &Path) -> Result<Vec<u8>, VerifyFailure> {
     let read = open_file(path).and_then(|file| read_saved(file, NOTE_BYTES_MAX));
     let bytes = read.map_err(|error| unreadable(path, &error))?;
     Ok(text_files::lines(&bytes).into_bytes())
@@ -510,7 +519,7 @@ fn read_trust(
     dir: &Path,
     log: &Path,
     options: &VerifyOptions,
-) -> Result<(Trust, TrustSource), Stop> {
+) -> Result<(Trust, TrustSource), VerifyFailure> {
     let (path, origin) = trust_path(dir, log, options);
     let bytes = File::open(&path).and_then(|file| read_saved(file, TRUST_BYTES_MAX));
     let bytes = bytes.map_err(|error| {
@@ -522,7 +531,9 @@ fn read_trust(
     })?;
     let file = path.display().to_string();
     let trust = Trust::parse(text_files::lines(&bytes).as_bytes())
-        .map_err(|error| Stop::at_file(BookVerdict::Unreadable, &file, Check::Trust(error)))
+        .map_err(|error| {
+            VerifyFailure::at_file(VerificationResult::Unreadable, &file, Check::Trust(error))
+        })
         .map_err(mention_mail)?;
     let source = TrustSource {
         file,
@@ -533,7 +544,7 @@ fn read_trust(
 }
 
 /// Adds the likely cause to a syntax error in a file that the auditor supplied.
-fn mention_mail(stop: Stop) -> Stop {
+fn mention_mail(stop: VerifyFailure) -> VerifyFailure {
     let may_be_wrapped = matches!(
         stop.0.1.check,
         Check::Note(NoteError::Syntax)
@@ -549,7 +560,8 @@ fn mention_mail(stop: Stop) -> Stop {
     stop.because(cause.to_owned())
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> Stop {
+fn unreadable(path: &Path, error: &io::Error) -> VerifyFailure {
     let file = path.display().to_string();
-    Stop::at_file(BookVerdict::Unreadable, &file, Check::Read).because(error.to_string())
+    VerifyFailure::at_file(VerificationResult::Unreadable, &file, Check::Read)
+        .because(error.to_string())
 }

@@ -159,7 +159,7 @@ fn access(w: &mut RecordWriter<'_>, record: Access<'_>) {
 fn approval(w: &mut RecordWriter<'_>, record: &Approval<'_>) {
     w.text("grant", record.grant, ID_BYTES_MAX);
     w.text("request", record.request, WINDOW_BYTES_MAX);
-    w.text("person", record.person, NAME_BYTES_MAX);
+    w.text("person", record.user, NAME_BYTES_MAX);
     w.text("decision", record.decision, ID_BYTES_MAX);
     w.optional("reason", record.reason, TEXT_BYTES_MAX);
     w.text("call_digest", record.call_digest, ID_BYTES_MAX);

@@ -40,16 +40,16 @@ use crate::layout::SEGMENTS;
 use crate::partial::PartialSelection;
 use crate::read::RecordView;
 use crate::record::Micros;
-use crate::report::{BookVerdict, Covered, Report};
+use crate::report::{CheckpointCoverage, Report, VerificationResult};
 use crate::time;
 use crate::tree::{Hash, leaf_hash};
 use crate::users::AmbiguousUser;
-use crate::verify::{Depth, Stop};
+use crate::verify::{Depth, VerifyFailure};
 
 pub use crate::time::day_of;
 pub use export::{ExportError, PAYLOADS_FILE, StagedExport, export, stage_export};
 pub use signed::SignedRecords;
-pub use time_input::{When, WhenError, span};
+pub use time_input::{TimeInput, TimeInputError, span};
 
 /// The error when a pass sees different data than the previous pass.
 const CHANGED: &str = "the log changed while it was read";
@@ -67,14 +67,14 @@ pub struct EvidenceQuery {
 
 /// Why a query is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WantedError {
+pub enum EvidenceQueryError {
     /// The period ends before it begins.
     Order,
     /// A time cannot be parsed.
-    Time(WhenError),
+    Time(TimeInputError),
 }
 
-impl fmt::Display for WantedError {
+impl fmt::Display for EvidenceQueryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Order => f.write_str("the time range ends before it begins"),
@@ -83,22 +83,24 @@ impl fmt::Display for WantedError {
     }
 }
 
-impl core::error::Error for WantedError {}
+impl core::error::Error for EvidenceQueryError {}
 
 impl EvidenceQuery {
-    /// `grant` is an ID or a name; `None` selects all grants. For `from` and `to`, see [`When`]. A
-    /// date includes its whole day in both, but an instant in `to` is exclusive.
+    /// `grant` is an ID or a name; `None` selects all grants. For `from` and `to`, see
+    /// [`TimeInput`]. A date includes its whole day in both, but an instant in `to` is exclusive.
     pub fn new(
         grant: Option<&str>,
         from: Option<&str>,
         to: Option<&str>,
-    ) -> Result<Self, WantedError> {
-        let read = |text: Option<&str>| text.map(When::read).transpose();
+    ) -> Result<Self, EvidenceQueryError> {
+        let read = |text: Option<&str>| text.map(TimeInput::read).transpose();
         let (from, to) = (read(from), read(to));
-        let from = from.map_err(WantedError::Time)?.map(|when| when.begin);
-        let until = to.map_err(WantedError::Time)?.map(|when| when.end);
+        let from = from
+            .map_err(EvidenceQueryError::Time)?
+            .map(|when| when.begin);
+        let until = to.map_err(EvidenceQueryError::Time)?.map(|when| when.end);
         if from.zip(until).is_some_and(|(from, until)| from >= until) {
-            return Err(WantedError::Order);
+            return Err(EvidenceQueryError::Order);
         }
         Ok(Self {
             grant: grant.map(ToOwned::to_owned),
@@ -236,7 +238,7 @@ pub fn report(dir: &Path, wanted: &EvidenceQuery, options: &VerifyOptions) -> Ev
         Err(error) => Some(error.to_string()),
     };
     if let Some(failure) = failure.filter(|_| is_sound) {
-        let stop = Stop::at_file(BookVerdict::Unreadable, SEGMENTS, Check::Read);
+        let stop = VerifyFailure::at_file(VerificationResult::Unreadable, SEGMENTS, Check::Read);
         report.stop(stop.because(failure));
     }
     Evidence {
@@ -255,9 +257,11 @@ pub fn report(dir: &Path, wanted: &EvidenceQuery, options: &VerifyOptions) -> Ev
 /// has then signed two histories.
 const fn signed(report: &Report) -> (u64, Hash) {
     match (report.depth, report.verdict, report.covered) {
-        (Depth::Chain, _, _) | (_, BookVerdict::Diverged, _) => (0, [0; 32]),
-        (Depth::Full, _, Covered::To { size, root }) => (size, root),
-        (Depth::Full, _, Covered::NoQuorum | Covered::Nothing) => (0, [0; 32]),
+        (Depth::Chain, _, _) | (_, VerificationResult::Diverged, _) => (0, [0; 32]),
+        (Depth::Full, _, CheckpointCoverage::To { size, root }) => (size, root),
+        (Depth::Full, _, CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing) => {
+            (0, [0; 32])
+        }
     }
 }
 
@@ -298,39 +302,43 @@ impl Evidence {
         let check = self.report.finding.as_ref().map(|finding| finding.check);
         let is_partial = self.report.partial.is_some();
         match self.report.verdict {
-            BookVerdict::Valid | BookVerdict::Exceptions if is_partial => {
+            VerificationResult::Valid | VerificationResult::Exceptions if is_partial => {
                 "These records are an extract of a signed audit log. None was changed since it was \
                  signed, and the calls of each grant are numbered without a gap."
             }
-            BookVerdict::Tampered if is_partial => {
+            VerificationResult::Tampered if is_partial => {
                 "VERIFICATION FAILED. A record of this extract was changed, removed, moved or \
                  added. Do not rely on it."
             }
-            BookVerdict::Diverged => {
+            VerificationResult::Diverged => {
                 "VERIFICATION FAILED. The audit log contradicts a signed checkpoint that was \
                  stored separately."
             }
-            BookVerdict::Exceptions => {
+            VerificationResult::Exceptions => {
                 "The audit log is valid, with warnings: nothing was changed since it was signed. \
                  Review the warnings below."
             }
-            BookVerdict::Incomplete if matches!(self.report.covered, Covered::To { .. }) => {
+            VerificationResult::Incomplete
+                if matches!(self.report.covered, CheckpointCoverage::To { .. }) =>
+            {
                 "PARTLY VERIFIED. Trusted signatures cover only part of the audit log; the \
                  reason is given below."
             }
-            BookVerdict::Incomplete => {
+            VerificationResult::Incomplete => {
                 "NOT PROVEN. No trusted signature covers the records, so anyone could have \
                  written them."
             }
-            BookVerdict::Tampered => {
+            VerificationResult::Tampered => {
                 "VERIFICATION FAILED. The audit log was changed after it was written. Rely only \
                  on lines that are marked as signed."
             }
-            BookVerdict::Unreadable if check == Some(Check::OtherLog) => {
+            VerificationResult::Unreadable if check == Some(Check::OtherLog) => {
                 "NOT VERIFIED. The trust file belongs to another audit log."
             }
-            BookVerdict::Unreadable => "NOT VERIFIED. The audit log could not be read to its end.",
-            BookVerdict::Valid => {
+            VerificationResult::Unreadable => {
+                "NOT VERIFIED. The audit log could not be read to its end."
+            }
+            VerificationResult::Valid => {
                 "The audit log is valid: nothing was changed since it was signed."
             }
         }
@@ -358,7 +366,7 @@ impl Evidence {
 
     /// A warning if no grant matches, so that the report is not mistaken for "no activity".
     fn warning(&self) -> Option<&'static str> {
-        self.scope.is_nobody().then_some(match self.wanted.user {
+        self.scope.is_unnamed().then_some(match self.wanted.user {
             None => "No record in this audit log names that grant. Check its spelling.",
             Some(_) => "No record in this audit log names such a grant of that user.",
         })

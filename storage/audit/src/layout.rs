@@ -12,7 +12,7 @@ pub const CHECKPOINTS: &str = "checkpoints";
 /// Folder of the Merkle tree's hashes, which are derived from the segments.
 pub const TILES: &str = "tile";
 /// Folder of the level-0 hashes that are retained around the seals of pruned records.
-pub const SEAMS: &str = "tile/seams";
+pub const BOUNDARY_HASHES: &str = "tile/seams";
 /// The newest signed checkpoint.
 pub const CHECKPOINT: &str = "checkpoint";
 /// The default trust file.

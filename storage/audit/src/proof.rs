@@ -38,7 +38,7 @@ pub struct Proof {
 
 /// A consistency proof, which shows that a log extends one of its older checkpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Growth {
+pub struct ConsistencyProof {
     /// Size of the older checkpoint.
     pub old: u64,
     /// In the order of RFC 6962, section 2.1.2.
@@ -107,7 +107,7 @@ impl ProofError {
     /// Whether the check definitely failed. It is inconclusive if the trust file is outdated or for
     /// another log, or if a file cannot be parsed as a proof or a checkpoint.
     #[must_use]
-    pub const fn is_verdict(self) -> bool {
+    pub const fn is_decision(self) -> bool {
         !matches!(
             self,
             Self::Note(NoteError::OtherLog | NoteError::Syntax) | Self::Quorum | Self::Syntax
@@ -152,7 +152,7 @@ impl Proof {
     }
 }
 
-impl Growth {
+impl ConsistencyProof {
     /// Parses a consistency proof file.
     pub fn parse(text: &str) -> Result<Self, ProofError> {
         let (mut lines, note) = split(text)?;
@@ -190,7 +190,7 @@ impl fmt::Display for Proof {
     }
 }
 
-impl fmt::Display for Growth {
+impl fmt::Display for ConsistencyProof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "old {}", self.old)?;
         write_rest(f, &self.hashes, &self.note)

@@ -21,7 +21,7 @@ use crate::limits::{
 use crate::record::{Micros, PayloadRef};
 
 use self::cursor::{RecordCursor, unescape};
-use self::newer::Newer;
+use self::newer::UnknownFieldState;
 
 pub use kind::RecordKind;
 
@@ -95,7 +95,7 @@ pub struct RecordView<'a> {
     /// The raw `commitments` of an intent, or the raw `grants` of a census.
     pairs: &'a str,
     /// The configuration under which an intent or a list was decided.
-    pub under: Option<UnderView<'a>>,
+    pub under: Option<DecisionContextView<'a>>,
     /// The fields of an `admin` record.
     pub change: Option<ChangeView<'a>>,
     /// `before` of a `prune` record.
@@ -116,7 +116,7 @@ pub struct RecordView<'a> {
 
 /// The server, policy and revisions under which an intent or a list was decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UnderView<'a> {
+pub struct DecisionContextView<'a> {
     /// `grant_revision` and `server_revision`; a list has none.
     pub revisions: Option<(u64, u64)>,
     pub server: RecordText<'a>,
@@ -338,7 +338,7 @@ fn kind(c: &mut RecordCursor<'_>) -> Result<RecordKind, RecordError> {
         return Err(RecordError::Kind);
     }
     let kind = kind.unwrap_or(RecordKind::Newer);
-    c.newer = Some(Newer::of(kind));
+    c.newer = Some(UnknownFieldState::of(kind));
     Ok(kind)
 }
 
@@ -512,7 +512,7 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
     c.optional("tool")?;
     c.optional("tool_definition")?;
     view.verdict = Some(verdict(c)?);
-    view.under = Some(UnderView {
+    view.under = Some(DecisionContextView {
         server,
         policy: policy(c)?,
         revisions: Some((c.integer("grant_revision")?, c.integer("server_revision")?)),
@@ -588,7 +588,7 @@ fn list<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), R
     c.small("shown")?;
     c.text("offered_hash")?;
     c.text("shown_hash")?;
-    view.under = Some(UnderView {
+    view.under = Some(DecisionContextView {
         server,
         policy: policy(c)?,
         revisions: None,

@@ -141,7 +141,7 @@ pub struct IntentRecord<'a> {
     /// The captured arguments; absent if capture was off.
     pub payload: Option<RecordedPayload<'a>>,
     /// The shadow policy's decision, if there is one. From version 2 on.
-    pub shadow: Option<ShadowVerdict<'a>>,
+    pub shadow: Option<ShadowDecision<'a>>,
     /// What the sender proved beyond its token. From version 2 on.
     pub sender: Option<RecordedSender<'a>>,
 }
@@ -161,7 +161,7 @@ pub struct RecordedSender<'a> {
 
 /// The decision of a policy that is evaluated but not enforced. Its limits are not counted.
 #[derive(Clone, Copy, Debug)]
-pub struct ShadowVerdict<'a> {
+pub struct ShadowDecision<'a> {
     /// `allow`, `deny`, `ask` or `unknown`.
     pub decision: &'a str,
     /// The rule behind any decision but `allow`.
@@ -301,7 +301,7 @@ pub struct Approval<'a> {
     /// Id of the request.
     pub request: &'a str,
     /// The approver.
-    pub person: &'a str,
+    pub user: &'a str,
     /// `approve` or `refuse`.
     pub decision: &'a str,
     /// The reason for a rejection.

@@ -25,7 +25,7 @@ use crate::trust::Trust;
 
 /// The result of a verification. Alphabetical.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BookVerdict {
+pub enum VerificationResult {
     /// Contradicts a checkpoint that the auditor holds.
     Diverged,
     /// Valid, with warnings, such as open calls, records not yet signed, or a paused clock.
@@ -40,7 +40,7 @@ pub enum BookVerdict {
     Valid,
 }
 
-impl BookVerdict {
+impl VerificationResult {
     /// The name in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -67,7 +67,7 @@ pub enum Strictness {
 
 /// A failed check and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BookFinding {
+pub struct AuditLogFinding {
     /// The file, as the log directory names it; empty for the log as a whole.
     pub file: String,
     /// Number of the frame.
@@ -80,7 +80,7 @@ pub struct BookFinding {
     pub detail: Option<String>,
 }
 
-impl fmt::Display for BookFinding {
+impl fmt::Display for AuditLogFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.file.is_empty() {
             write!(f, "{}: ", shown(&self.file))?;
@@ -101,14 +101,14 @@ impl fmt::Display for BookFinding {
 
 /// The result and the finding that end a verification early.
 #[derive(Clone, Debug)]
-pub struct Stop(pub(crate) Box<(BookVerdict, BookFinding)>);
+pub struct VerifyFailure(pub(crate) Box<(VerificationResult, AuditLogFinding)>);
 
-impl Stop {
+impl VerifyFailure {
     /// A finding about a file as a whole.
     #[must_use]
-    pub fn at_file(verdict: BookVerdict, file: &str, check: Check) -> Self {
+    pub fn at_file(verdict: VerificationResult, file: &str, check: Check) -> Self {
         let file = file.to_owned();
-        let finding = BookFinding {
+        let finding = AuditLogFinding {
             file,
             frame: None,
             record: None,
@@ -125,7 +125,7 @@ impl Stop {
         self
     }
 
-    pub(crate) fn with(mut self, verdict: BookVerdict) -> Self {
+    pub(crate) fn with(mut self, verdict: VerificationResult) -> Self {
         self.0.0 = verdict;
         self
     }
@@ -133,7 +133,7 @@ impl Stop {
 
 /// How many records signed checkpoints cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Covered {
+pub enum CheckpointCoverage {
     /// There are checkpoints, none with the cosignatures that the trust file asks for.
     NoQuorum,
     /// There is no checkpoint.
@@ -187,9 +187,9 @@ pub enum TrustOrigin {
 /// The report of a verification.
 #[derive(Clone, Debug)]
 pub struct Report {
-    pub verdict: BookVerdict,
+    pub verdict: VerificationResult,
     /// The check that failed; `None` for `valid` and `exceptions`.
-    pub finding: Option<BookFinding>,
+    pub finding: Option<AuditLogFinding>,
     pub depth: Depth,
     pub trust: Option<TrustSource>,
     /// Verifier keys of the logs and witnesses that were relied on.
@@ -223,7 +223,7 @@ pub struct Report {
     /// Checkpoints of the directory that were verified.
     pub notes: u64,
     /// How many records those checkpoints cover.
-    pub covered: Covered,
+    pub covered: CheckpointCoverage,
     /// The number of newer checkpoints that lack cosignatures that the trust file requires.
     pub uncounted: u64,
     /// Size of the newest of them.
@@ -263,7 +263,7 @@ impl Report {
 
     pub(crate) fn empty(depth: Depth) -> Self {
         Self {
-            verdict: BookVerdict::Incomplete,
+            verdict: VerificationResult::Incomplete,
             finding: None,
             depth,
             trust: None,
@@ -282,7 +282,7 @@ impl Report {
             first_us: Micros(0),
             last_us: Micros(0),
             notes: 0,
-            covered: Covered::Nothing,
+            covered: CheckpointCoverage::Nothing,
             kinds: KindCounts::default(),
             clock_records: 0,
             open: Vec::new(),
@@ -299,7 +299,7 @@ impl Report {
 
     /// The report of a log of which nothing could be checked.
     #[must_use]
-    pub fn of_stop(depth: Depth, stop: Stop) -> Self {
+    pub fn of_stop(depth: Depth, stop: VerifyFailure) -> Self {
         let mut report = Self::empty(depth);
         report.stop(stop);
         report
@@ -312,15 +312,15 @@ impl Report {
 
     pub(crate) const fn cover(&mut self, checkpoint: &Checkpoint, quorate: bool) {
         if quorate {
-            self.covered = Covered::To {
+            self.covered = CheckpointCoverage::To {
                 size: checkpoint.size,
                 root: checkpoint.root,
             };
             (self.uncounted, self.uncounted_size) = (0, 0);
             return;
         }
-        if matches!(self.covered, Covered::Nothing) {
-            self.covered = Covered::NoQuorum;
+        if matches!(self.covered, CheckpointCoverage::Nothing) {
+            self.covered = CheckpointCoverage::NoQuorum;
         }
         // The newest checkpoint is stored twice; count it once.
         if checkpoint.size > self.uncounted_size {
@@ -329,7 +329,7 @@ impl Report {
         }
     }
 
-    pub(crate) fn stop(&mut self, stop: Stop) {
+    pub(crate) fn stop(&mut self, stop: VerifyFailure) {
         let (verdict, finding) = *stop.0;
         self.verdict = verdict;
         self.finding = Some(finding);
@@ -340,9 +340,9 @@ impl Report {
         self.open = open.take(OPEN_NAMED_MAX).collect();
         let clean = self.exceptions().is_empty();
         self.verdict = if clean {
-            BookVerdict::Valid
+            VerificationResult::Valid
         } else {
-            BookVerdict::Exceptions
+            VerificationResult::Exceptions
         };
     }
 
@@ -350,8 +350,8 @@ impl Report {
     #[must_use]
     pub const fn unsealed(&self) -> u64 {
         match self.covered {
-            Covered::NoQuorum | Covered::Nothing => self.records,
-            Covered::To { size, .. } => self.records.saturating_sub(size),
+            CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing => self.records,
+            CheckpointCoverage::To { size, .. } => self.records.saturating_sub(size),
         }
     }
 
@@ -359,10 +359,11 @@ impl Report {
     #[must_use]
     pub const fn exit_code(&self, strictness: Strictness) -> u8 {
         match (self.verdict, strictness) {
-            (BookVerdict::Valid, _) | (BookVerdict::Exceptions, Strictness::Lenient) => 0,
-            (BookVerdict::Diverged | BookVerdict::Tampered, _) => 3,
-            (BookVerdict::Exceptions, Strictness::Strict)
-            | (BookVerdict::Incomplete | BookVerdict::Unreadable, _) => 4,
+            (VerificationResult::Valid, _)
+            | (VerificationResult::Exceptions, Strictness::Lenient) => 0,
+            (VerificationResult::Diverged | VerificationResult::Tampered, _) => 3,
+            (VerificationResult::Exceptions, Strictness::Strict)
+            | (VerificationResult::Incomplete | VerificationResult::Unreadable, _) => 4,
         }
     }
 
@@ -498,7 +499,7 @@ impl Report {
         json.integer("first_us", self.first_us.0);
         json.integer("last_us", self.last_us.0);
         json.integer("checkpoints", self.notes);
-        if let Covered::To { size, root } = self.covered {
+        if let CheckpointCoverage::To { size, root } = self.covered {
             json.integer("checkpoint_size", size);
             json.text("checkpoint_root", &hex(&root));
         }
@@ -578,7 +579,7 @@ impl fmt::Display for Report {
         if let Some(payloads) = &self.payloads {
             writeln!(f, "  payloads: {}", payloads.summary())?;
         }
-        if let Covered::To { size, root } = self.covered {
+        if let CheckpointCoverage::To { size, root } = self.covered {
             let records = counted(size, "record");
             writeln!(f, "  checkpoint: {records}, root {}", hex(&root))?;
         }
@@ -606,7 +607,7 @@ fn counted(number: u64, one: &str) -> String {
     format!("{number} {one}{s}")
 }
 
-fn finding_json(finding: &BookFinding) -> String {
+fn finding_json(finding: &AuditLogFinding) -> String {
     let mut json = ReportJson::default();
     json.text("check", finding.check.name());
     json.text("file", &finding.file);

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_such_text_stays_as_it_is() {
+    fn undecodable_input_is_returned_unchanged() {
         // Half a code unit, half a surrogate pair, a Latin-1 letter, an empty file, and NULs.
         let odd: [&[u8]; 6] = [b"\xff\xfea", b"a\0\0\xd8", b"\xe9", b"", b"\0\0", b"\0"];
         for bytes in odd {

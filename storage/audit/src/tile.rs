@@ -25,13 +25,13 @@ impl TileName {
     /// The path of the full tile. A partial tile is stored in `<this>.p/<its number of hashes>`.
     #[must_use]
     pub fn path(self) -> String {
-        format!("{TILES}/{}/{}", self.level, in_thousands(self.index))
+        format!("{TILES}/{}/{}", self.level, tile_index_path(self.index))
     }
 }
 
 /// A number as a path, so that no folder has more than about a thousand names.
 #[must_use]
-pub fn in_thousands(index: u64) -> String {
+pub fn tile_index_path(index: u64) -> String {
     let mut path = format!("{:03}", index % 1000);
     let mut rest = index / 1000;
     while rest > 0 {

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_is_one_that_a_calendar_has() {
+    fn invalid_dates_are_rejected() {
         assert_eq!(day_of(Micros(1_780_000_000_000_001)), "2026-05-28");
         assert_eq!(days(2026, 5, 28), Some(20_601));
         assert_eq!(days(2026, 2, 29), None);

@@ -2,8 +2,8 @@
 //! no I/O; `dir` feeds it. Its memory does not grow with the log, except as described in `calls`.
 
 mod checkpoints;
+mod client_receipt;
 mod pruning;
-mod seen;
 
 use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 
 use sha2::{Digest, Sha256};
 
-use crate::active::InForce;
+use crate::active::ActiveRevisions;
 use crate::calls::Calls;
 use crate::check::Check;
 use crate::examine::{ExaminedPiece, FrameFacts, RecordFacts};
@@ -21,16 +21,16 @@ use crate::head;
 use crate::hex;
 use crate::note::Checkpoint;
 use crate::read::{GenesisView, RecordKind, RecordText, RecordView, SealView};
-use crate::report::{BookFinding, BookVerdict, Covered, Report};
+use crate::report::{AuditLogFinding, CheckpointCoverage, Report, VerificationResult};
 use crate::tree::Tree;
 use crate::trust::Trust;
 
 pub use self::checkpoints::{CheckpointHolder, NoteFile, VerifiedCheckpoint};
+pub use self::client_receipt::ClientReceipt;
 use self::pruning::PruningFacts;
 pub use self::pruning::TileFault;
-pub use self::seen::ClientReceipt;
 pub use crate::examine::Depth;
-pub use crate::report::Stop;
+pub use crate::report::VerifyFailure;
 
 /// How much of a log is verified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub enum VerifyExtent {
 
 /// Verifies one log. Pass each segment, in order, through [`Verifier::begin_segment`],
 /// [`Verifier::feed`] and [`Verifier::end_segment`]. Then get the report from [`Verifier::finish`],
-/// or from [`Verifier::stopped`] after a [`Stop`].
+/// or from [`Verifier::stopped`] after a [`VerifyFailure`].
 #[derive(Clone, Debug)]
 pub struct Verifier<'t, N> {
     trust: &'t Trust,
@@ -71,7 +71,7 @@ pub struct Verifier<'t, N> {
     tree: Tree,
     previous: Option<[u8; 32]>,
     calls: Calls,
-    in_force: InForce,
+    active: ActiveRevisions,
     /// The log's verifier key, according to the records.
     log_key: Option<String>,
     /// Term and node of the newest `lead` record.
@@ -90,13 +90,13 @@ pub struct Verifier<'t, N> {
     /// Whether the records have named a log key that is in the trust file.
     trusted_key: bool,
     /// The fault for the first checkpoint whose key no record links to a trusted key.
-    unexplained: Option<Stop>,
+    unexplained: Option<VerifyFailure>,
     /// The fault for the first record that only a newer version can read.
-    unsupported: Option<Stop>,
+    unsupported: Option<VerifyFailure>,
     report: Report,
 }
 
-impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
+impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
     /// Creates a verifier. `notes` yields the directory's checkpoints in order of size, and `held`
     /// has those from elsewhere. `signed_to` is the largest size of any checkpoint in the
     /// directory.
@@ -106,7 +106,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         held: Vec<VerifiedCheckpoint>,
         notes: N,
         signed_to: u64,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, VerifyFailure> {
         let mut verifier = Self {
             trust,
             depth,
@@ -124,7 +124,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             tree: Tree::new(),
             previous: None,
             calls: Calls::default(),
-            in_force: InForce::default(),
+            active: ActiveRevisions::default(),
             log_key: None,
             lead: None,
             last_is_seal: false,
@@ -151,8 +151,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         self.watch = self.watch_after(tree.size());
         self.report.first_record = tree.size();
         self.report.records = tree.size();
-        self.calls.begin_within();
-        self.in_force.begin_within();
+        self.calls.allow_missing_start();
+        self.active.allow_missing_start();
         self.tree = tree;
     }
 
@@ -168,7 +168,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
 
     /// Starts the next segment. `file` is its name for the report, and `first_index` comes from
     /// that name.
-    pub fn begin_segment(&mut self, file: &str, first_index: u64) -> Result<(), Stop> {
+    pub fn begin_segment(&mut self, file: &str, first_index: u64) -> Result<(), VerifyFailure> {
         self.file = file.to_owned();
         self.report.segments += 1;
         if first_index != self.report.records {
@@ -179,12 +179,12 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
 
     /// Checks the complete frames at the beginning of `bytes`, and returns their length. Pass the
     /// rest again with more data, or to [`Verifier::end_segment`].
-    pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, Stop> {
+    pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, VerifyFailure> {
         self.take(&ExaminedPiece::new(bytes, self.depth))
     }
 
     /// As [`Verifier::feed`], for bytes that were already examined.
-    pub fn take(&mut self, examined: &ExaminedPiece<'_>) -> Result<usize, Stop> {
+    pub fn take(&mut self, examined: &ExaminedPiece<'_>) -> Result<usize, VerifyFailure> {
         if self.torn.is_some() {
             return self.missing(examined.bytes, 0);
         }
@@ -206,7 +206,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     }
 
     /// Checks that the bytes from `at` on are all zero, as a crash leaves them.
-    fn missing(&mut self, bytes: &[u8], at: usize) -> Result<usize, Stop> {
+    fn missing(&mut self, bytes: &[u8], at: usize) -> Result<usize, VerifyFailure> {
         let rest = bytes.get(at..).unwrap_or(&[]);
         if rest.iter().any(|byte| *byte != 0) {
             return Err(self.tampered(Check::Frame(FrameError::Magic)));
@@ -217,7 +217,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
 
     /// Ends a segment. `rest` is the input that [`Verifier::feed`] did not consume, and `is_last`
     /// means that no segment follows.
-    pub fn end_segment(&mut self, rest: &[u8], is_last: bool) -> Result<(), Stop> {
+    pub fn end_segment(&mut self, rest: &[u8], is_last: bool) -> Result<(), VerifyFailure> {
         if rest.is_empty() && self.torn.is_none() {
             return Ok(());
         }
@@ -257,13 +257,13 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
 
     /// The report of a verification that stopped.
     #[must_use]
-    pub fn stopped(mut self, stop: Stop) -> Report {
+    pub fn stopped(mut self, stop: VerifyFailure) -> Report {
         self.report.rely_on(self.trust, self.origin.as_deref());
         self.report.stop(stop);
         self.report
     }
 
-    fn conclude(&mut self) -> Result<(), Stop> {
+    fn conclude(&mut self) -> Result<(), VerifyFailure> {
         let size = self.report.records;
         // The directory's checkpoints take precedence: a log that contradicts itself is tampered,
         // whatever the auditor's checkpoint says.
@@ -274,7 +274,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
                 size: held.checkpoint.size,
             });
             return Err(match held.holder {
-                CheckpointHolder::Auditor => stop.with(BookVerdict::Diverged),
+                CheckpointHolder::Auditor => stop.with(VerificationResult::Diverged),
                 CheckpointHolder::Directory => stop,
             });
         }
@@ -288,15 +288,15 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             } else {
                 Check::SeenLater
             };
-            return Err(self.unseen(seen, check, BookVerdict::Incomplete));
+            return Err(self.unseen(seen, check, VerificationResult::Incomplete));
         }
         if let Some(stop) = self.unsupported.take() {
             return Err(stop);
         }
         match self.report.covered {
-            Covered::Nothing => return Err(self.incomplete(Check::NoCheckpoint)),
-            Covered::NoQuorum => return Err(self.incomplete(Check::NoQuorum)),
-            Covered::To { .. } => {}
+            CheckpointCoverage::Nothing => return Err(self.incomplete(Check::NoCheckpoint)),
+            CheckpointCoverage::NoQuorum => return Err(self.incomplete(Check::NoQuorum)),
+            CheckpointCoverage::To { .. } => {}
         }
         self.is_trust_of_today()?;
         // The hash chain alone does not show whether the pruning was authorised.
@@ -309,7 +309,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
 
     /// Newer checkpoints may be waiting for a witness. But if the epoch has changed since the
     /// newest one that meets the quorum, the trust file is outdated.
-    fn is_trust_of_today(&self) -> Result<(), Stop> {
+    fn is_trust_of_today(&self) -> Result<(), VerifyFailure> {
         if self.report.uncounted == 0 {
             return Ok(());
         }
@@ -325,9 +325,15 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
 
     /// The fault for a client's receipt that the log does not match, or that belongs to another
     /// log.
-    fn unseen(&self, seen: &ClientReceipt, check: Check, verdict: BookVerdict) -> Stop {
+    fn unseen(
+        &self,
+        seen: &ClientReceipt,
+        check: Check,
+        verdict: VerificationResult,
+    ) -> VerifyFailure {
         if self.is_of_other(seen) {
-            self.tampered(Check::Origin).with(BookVerdict::Unreadable)
+            self.tampered(Check::Origin)
+                .with(VerificationResult::Unreadable)
         } else {
             self.tampered(check).with(verdict)
         }
@@ -337,15 +343,15 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         self.origin.as_ref().is_some_and(|log| *log != seen.log)
     }
 
-    fn incomplete(&self, check: Check) -> Stop {
-        Stop::at_file(BookVerdict::Incomplete, &self.file, check)
+    fn incomplete(&self, check: Check) -> VerifyFailure {
+        VerifyFailure::at_file(VerificationResult::Incomplete, &self.file, check)
     }
 
     fn frame<'r>(
         &mut self,
         frame: &FrameFacts,
         records: &mut impl Iterator<Item = &'r RecordFacts<'r>>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), VerifyFailure> {
         let header = &frame.header;
         self.header(header).map_err(|check| self.tampered(check))?;
         self.epoch = header.config_epoch;
@@ -365,7 +371,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         let here = header.first_index..records_now;
         let seen = self.seen.take_if(|seen| here.contains(&seen.index));
         if let Some(seen) = seen.filter(|seen| seen.frame != frame.hash || self.is_of_other(seen)) {
-            return Err(self.unseen(&seen, Check::Seen, BookVerdict::Diverged));
+            return Err(self.unseen(&seen, Check::Seen, VerificationResult::Diverged));
         }
         self.chain = frame.hash;
         self.last = Some(*header);
@@ -416,7 +422,11 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(())
     }
 
-    fn record(&mut self, header: &FrameHeader, record: &RecordFacts<'_>) -> Result<(), Stop> {
+    fn record(
+        &mut self,
+        header: &FrameHeader,
+        record: &RecordFacts<'_>,
+    ) -> Result<(), VerifyFailure> {
         let index = self.report.records;
         self.tree.push(record.leaf);
         match &record.view {
@@ -433,7 +443,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             Err(error) if error.is_unsupported() && index > 0 => {
                 if self.unsupported.is_none() {
                     let stop = self.at_record(index, Check::Unsupported);
-                    let stop = stop.with(BookVerdict::Unreadable);
+                    let stop = stop.with(VerificationResult::Unreadable);
                     self.unsupported = Some(stop.because(error.to_string()));
                 }
                 self.last_is_seal = false;
@@ -490,7 +500,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             self.report.clock_records += 1;
         }
         if self.unsupported.is_none() {
-            self.in_force.record(view)?;
+            self.active.record(view)?;
             self.calls.record(self.report.records, view)?;
         }
         Ok(())
@@ -544,7 +554,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         }
         if let Some(prior) = genesis.prior {
             self.report.continues = Some(prior.decode().into_owned());
-            self.in_force.begin_within();
+            self.active.allow_missing_start();
         }
         self.report.origin = Some(origin.to_string());
         self.trust_key(genesis.log_key);
@@ -587,29 +597,29 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     }
 
     /// The stop for a failed check: the log is tampered, unless two files were mixed up.
-    fn tampered(&self, check: Check) -> Stop {
+    fn tampered(&self, check: Check) -> VerifyFailure {
         let verdict = if check == Check::OtherLog {
-            BookVerdict::Unreadable
+            VerificationResult::Unreadable
         } else {
-            BookVerdict::Tampered
+            VerificationResult::Tampered
         };
         // If records are skipped, the frame number is unknown until the first frame is read.
         let is_numbered = self.frame_no > 0 || self.report.first_record == 0;
-        let finding = BookFinding {
+        let finding = AuditLogFinding {
             file: self.file.clone(),
             frame: is_numbered.then_some(self.frame_no),
             record: Some(self.report.records),
             check,
             detail: None,
         };
-        Stop(Box::new((verdict, finding)))
+        VerifyFailure(Box::new((verdict, finding)))
     }
 
-    fn at_record(&self, index: u64, check: Check) -> Stop {
+    fn at_record(&self, index: u64, check: Check) -> VerifyFailure {
         self.in_frame(index, self.tampered(check))
     }
 
-    fn in_frame(&self, index: u64, mut stop: Stop) -> Stop {
+    fn in_frame(&self, index: u64, mut stop: VerifyFailure) -> VerifyFailure {
         stop.0.1.frame = Some(self.frame_no);
         stop.0.1.record = Some(index);
         stop

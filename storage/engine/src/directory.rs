@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tollbook_audit::order::{ORDER, ROW_BYTES, SegmentLink};
+use tollbook_audit::segment_index::{ORDER, ROW_BYTES, SegmentLink};
 
 use crate::blocking::wait_for_disk;
 use crate::error::EngineError;
@@ -242,7 +242,7 @@ impl Files for Directory {
         torn.is_empty().then(|| rows.collect())
     }
 
-    fn keep_order(&mut self, order: Option<&[SegmentLink]>) {
+    fn save_segment_order(&mut self, order: Option<&[SegmentLink]>) {
         self.followed = None;
         let (path, unfinished) = (self.path.join(ORDER), self.path.join(ORDER_PART));
         let written = remove(&path).and_then(|()| {
@@ -263,7 +263,7 @@ impl Files for Directory {
         let mut options = OpenOptions::new();
         let file = match self.followed.take() {
             Some(file) => Ok(file),
-            // Do not create the file: only `keep_order` knows all segments.
+            // Do not create the file: only `save_segment_order` knows all segments.
             None => options.append(true).open(self.path.join(ORDER)),
         };
         let written = file.and_then(|mut file| {

@@ -5,16 +5,16 @@
 //! it back to the last [`Engine::flush`], in whole entries, and it is then rebuilt. The audit log
 //! *segments* are also derived from the log, and [`Engine::append_frame`] either writes or compares
 //! a frame. Segments that precede a snapshot come from peers and are verified by
-//! [`Engine::take_in`]. The *payload files* are derived from the log too, and are synced with the
-//! segments.
+//! [`Engine::receive_segment_chunk`]. The *payload files* are derived from the log too, and are
+//! synced with the segments.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::error::{EngineError, TakeError};
-use crate::incoming::{Incoming, Missing};
+use crate::error::{EngineError, ReceiveSegmentError};
+use crate::incoming::{Incoming, SegmentGap};
 use crate::payloads::PayloadStore;
 
 /// The newest data directory format that this binary can open.
@@ -61,10 +61,10 @@ pub type StateWrite = (Vec<u8>, Option<Vec<u8>>);
 pub type StoredRow = (Vec<u8>, Vec<u8>);
 
 /// Receives the rows of a state, in key order.
-pub type Pen<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError>;
+pub type RowSink<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError>;
 
 /// A callback that is called once, and writes all rows of a state to its argument.
-pub type WriteRows<'a> = &'a mut dyn FnMut(Pen<'_>) -> Result<(), EngineError>;
+pub type WriteRows<'a> = &'a mut dyn FnMut(RowSink<'_>) -> Result<(), EngineError>;
 
 /// A point-in-time view of the state. It retains disk space for as long as it is held.
 pub trait StateView: Send {
@@ -100,7 +100,7 @@ pub struct SegmentFrame<'a> {
 
 /// The result of appending a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wrote {
+pub enum FrameWriteResult {
     /// The segment held it already, byte for byte.
     Compared,
     /// It is new, and durable after the next [`Engine::sync_segments`].
@@ -120,7 +120,7 @@ pub struct SegmentTail {
 
 /// A segment stored on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeldSegment {
+pub struct StoredSegmentInfo {
     /// Index of its first record.
     pub segment: u64,
     /// Its length, counting only complete frames.
@@ -141,7 +141,7 @@ pub enum Extent {
 
 /// The position in the open segment at which a state's head ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeadPlace {
+pub struct HeadPosition {
     /// First record index of the open segment.
     pub segment: u64,
     /// The segment's length up to the head.
@@ -195,7 +195,7 @@ pub trait Engine: Send + Sync + 'static {
 
     /// How long the caller must sleep before the next [`Engine::sync`]. The simulated engine cannot
     /// block, so it models latency this way. A real disk takes its time in the call.
-    fn sync_takes(&self) -> Duration {
+    fn simulated_sync_delay(&self) -> Duration {
         Duration::ZERO
     }
 
@@ -247,7 +247,7 @@ pub trait Engine: Send + Sync + 'static {
     /// Appends a frame to the audit log, after truncating any torn tail. If the segment already has
     /// a frame there, compares the two instead. A frame for a newer segment closes and syncs the
     /// previous segment.
-    fn append_frame(&self, frame: SegmentFrame<'_>) -> Result<Wrote, EngineError>;
+    fn append_frame(&self, frame: SegmentFrame<'_>) -> Result<FrameWriteResult, EngineError>;
 
     /// Makes durable all frames and payloads that were written before the call.
     fn sync_segments(&self) -> Result<(), EngineError>;
@@ -268,10 +268,10 @@ pub trait Engine: Send + Sync + 'static {
     ) -> Result<Vec<u8>, EngineError>;
 
     /// The stored segments, in order.
-    fn segments(&self) -> Vec<HeldSegment>;
+    fn segments(&self) -> Vec<StoredSegmentInfo>;
 
     /// The gaps in the audit log below its stored frames, in order.
-    fn missing(&self) -> Vec<Missing>;
+    fn missing(&self) -> Vec<SegmentGap>;
 
     /// Deletes the segments below `before`, which must be a segment boundary, once no peer can
     /// supply what follows them. Durable on return; a crash midway leaves the newer segments.
@@ -280,15 +280,19 @@ pub trait Engine: Send + Sync + 'static {
     /// Verifies the next bytes of a peer's segment and writes them to a temporary file. Not
     /// durable: the next start removes what a crash leaves. Only one [`Incoming`] of each kind is
     /// active, and the first bytes of a new one supersede the previous one.
-    fn take_in(&self, incoming: &mut Incoming, bytes: &[u8]) -> Result<(), TakeError>;
+    fn receive_segment_chunk(
+        &self,
+        incoming: &mut Incoming,
+        bytes: &[u8],
+    ) -> Result<(), ReceiveSegmentError>;
 
     /// Atomically and durably installs a received segment. A closed segment fills its gap, and an
     /// open segment is staged for [`Engine::adopt_head`]. Fails if it is incomplete, or if it
     /// differs from a frame that the audit log already has.
-    fn put_in(&self, incoming: Incoming) -> Result<(), TakeError>;
+    fn install_received_segment(&self, incoming: Incoming) -> Result<(), ReceiveSegmentError>;
 
     /// Where the staged open segment ends, if there is one.
-    fn staged_head(&self) -> Result<Option<HeadPlace>, EngineError>;
+    fn staged_head(&self) -> Result<Option<HeadPosition>, EngineError>;
 
     /// Atomically and durably makes the staged open segment the end of the audit log, to which
     /// later frames are appended. The state that counts it must already be durable.

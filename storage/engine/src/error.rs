@@ -4,17 +4,17 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::incoming::Unfit;
+use crate::incoming::SegmentMismatch;
 
 /// Why bytes from a peer were not accepted.
 #[derive(Debug, thiserror::Error)]
-pub enum TakeError {
+pub enum ReceiveSegmentError {
     /// Storage failed, or the local data conflicts with the received data.
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// The bytes are not the requested segment. Nothing was changed; another peer may have it.
     #[error(transparent)]
-    Unfit(#[from] Unfit),
+    Unfit(#[from] SegmentMismatch),
 }
 
 /// A storage failure.

@@ -25,11 +25,11 @@ mod segments;
 mod wal;
 
 pub use self::engine::{
-    Applied, Engine, Extent, FORMAT, HeadPlace, HeldSegment, MetaKey, Pen, SegmentFrame,
-    SegmentTail, StateView, StateWrite, StoredRow, WriteRows, Wrote,
+    Applied, Engine, Extent, FORMAT, FrameWriteResult, HeadPosition, MetaKey, RowSink,
+    SegmentFrame, SegmentTail, StateView, StateWrite, StoredRow, StoredSegmentInfo, WriteRows,
 };
-pub use self::error::{EngineError, TakeError};
-pub use self::incoming::{ChainPlace, FrameMisfit, Incoming, Missing, Unfit};
+pub use self::error::{EngineError, ReceiveSegmentError};
+pub use self::incoming::{ChainPosition, FrameMismatchKind, Incoming, SegmentGap, SegmentMismatch};
 pub use self::memory::{Crash, Disk, Memory};
 pub use self::payloads::{PayloadNote, PayloadStamps, PayloadStore};
 #[cfg(feature = "rocksdb")]
@@ -46,7 +46,7 @@ pub mod limits {
 
     /// No flush starts while a column family has more memtables than this waiting to be written.
     /// Near [`TABLES_LIMIT`], `RocksDB` stalls all writes.
-    pub const TABLES_ASIDE_LIMIT: u64 = 4;
+    pub const IMMUTABLE_MEMTABLES_LIMIT: u64 = 4;
 
     /// Unflushed bytes of log and state at which a write waits until a flush can start.
     pub const WAIT_FROM_BYTES: u64 = 256 << 20;
@@ -67,7 +67,7 @@ pub mod limits {
     pub const LOG_FILE_BYTES: u64 = 16 << 20;
 
     /// Bytes of a Raft log file that are preallocated at a time.
-    pub const LAID_OUT_AHEAD_BYTES: u64 = 256 << 10;
+    pub const PREALLOCATE_BYTES: u64 = 256 << 10;
 
     /// Entries after which a new Raft log file is started. A purged entry stays on disk until its
     /// whole file is purged, and this bounds how long that takes.

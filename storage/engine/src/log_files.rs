@@ -27,13 +27,13 @@ use crate::blocking::{DiskMutex, wait_for_disk};
 use crate::directory;
 use crate::engine::MetaKey;
 use crate::error::EngineError;
-use crate::limits::{LAID_OUT_AHEAD_BYTES, LOG_FILE_BYTES, LOG_FILE_ENTRIES};
+use crate::limits::{LOG_FILE_BYTES, LOG_FILE_ENTRIES, PREALLOCATE_BYTES};
 
-use self::record::{Begin, LogOperation, Numbers};
+use self::record::{Begin, LogOperation, WriteNumbers};
 
 /// No space is preallocated after a write of this size. The next such write would use it up, so
 /// every byte would be written twice.
-const LARGE_WRITE_BYTES: u64 = LAID_OUT_AHEAD_BYTES / 4;
+const LARGE_WRITE_BYTES: u64 = PREALLOCATE_BYTES / 4;
 const IN_USE: &str = "log";
 /// The extension of a file that is being created. Earlier releases also used it for purged files.
 const SPARE: &str = "spare";
@@ -58,7 +58,7 @@ struct LogFilesState {
     end: u64,
     /// The end of the last file's preallocated space.
     laid_out: u64,
-    numbers: Numbers,
+    numbers: WriteNumbers,
     content: LogContent,
     /// The last record written. Its allocation is reused for the next.
     buffer: Vec<u8>,
@@ -335,7 +335,7 @@ impl LogFilesState {
             entries: 0,
             end: 0,
             laid_out: 0,
-            numbers: Numbers::default(),
+            numbers: WriteNumbers::default(),
             content: LogContent::default(),
             buffer: Vec::new(),
             failed: false,
@@ -381,7 +381,7 @@ impl LogFilesState {
     }
 
     fn encode(&mut self, body: &LogOperation<'_>) {
-        let numbers = Numbers {
+        let numbers = WriteNumbers {
             number: self.numbers.number + 1,
             ..self.numbers
         };
@@ -395,7 +395,7 @@ impl LogFilesState {
         if self.buffer.len() as u64 >= LARGE_WRITE_BYTES {
             self.laid_out = self.laid_out.max(end);
         } else if end > self.laid_out {
-            self.laid_out = end.next_multiple_of(LAID_OUT_AHEAD_BYTES);
+            self.laid_out = end.next_multiple_of(PREALLOCATE_BYTES);
             let ahead = self.buffer.len() as u64 + self.laid_out - end;
             self.buffer
                 .resize(usize::try_from(ahead).unwrap_or(usize::MAX), 0);
@@ -406,7 +406,7 @@ impl LogFilesState {
         self.end = end;
         self.numbers.number += 1;
         self.written = true;
-        if self.buffer.capacity() as u64 > 2 * LAID_OUT_AHEAD_BYTES {
+        if self.buffer.capacity() as u64 > 2 * PREALLOCATE_BYTES {
             self.buffer = Vec::new();
         }
         Ok(())

@@ -18,11 +18,11 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::blocking::DiskMutex;
 use crate::engine::{
-    Applied, Engine, HeadPlace, HeldSegment, MetaKey, SegmentFrame, SegmentTail, StateView,
-    StateWrite, StoredRow, WriteRows, Wrote, check_format,
+    Applied, Engine, FrameWriteResult, HeadPosition, MetaKey, SegmentFrame, SegmentTail, StateView,
+    StateWrite, StoredRow, StoredSegmentInfo, WriteRows, check_format,
 };
-use crate::error::{EngineError, TakeError};
-use crate::incoming::{Incoming, IncomingPart, Missing};
+use crate::error::{EngineError, ReceiveSegmentError};
+use crate::incoming::{Incoming, IncomingPart, SegmentGap};
 use crate::parts::PartWriters;
 use crate::payloads::PayloadStore;
 use crate::segments::Segments;
@@ -46,7 +46,7 @@ pub enum Crash {
 /// A simulated disk, which outlives a [`Memory`]. Clones refer to the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    platter: Arc<Mutex<Platter>>,
+    platter: Arc<Mutex<DiskContents>>,
 }
 
 /// The first and last index of each simulated log file. A purge deletes the files whose entries are
@@ -59,7 +59,7 @@ struct MemoryLogFiles {
 }
 
 #[derive(Debug, Default)]
-struct Platter {
+struct DiskContents {
     /// Writes and syncs since the beginning.
     steps: u64,
     /// The step at which power is lost.
@@ -81,12 +81,12 @@ struct Platter {
     state_flushed: MemoryState,
     files: BTreeMap<u64, File>,
     /// Temporary and staged files next to the segments.
-    asides: BTreeMap<Aside, File>,
+    asides: BTreeMap<AuxiliaryFile, File>,
     payloads: MemoryPayloads,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Aside {
+enum AuxiliaryFile {
     /// A segment that is being received.
     Part(IncomingPart),
     /// A snapshot's staged open segment.
@@ -108,7 +108,7 @@ struct SyncDelays {
     usual_us: u64,
     /// An extra delay for the next sync only.
     stall_us: u64,
-    picks: Picks,
+    picks: SeededPicker,
 }
 
 /// The kind of a disk operation.
@@ -209,7 +209,7 @@ impl MemoryLogFiles {
     }
 }
 
-impl Platter {
+impl DiskContents {
     /// Counts one write or sync. Once power is lost, this and all later steps fail.
     fn step(&mut self, boot: u64, step: DiskStep) -> Result<(), EngineError> {
         self.power(boot)?;
@@ -251,7 +251,7 @@ impl Platter {
     fn crash(&mut self, crash: Crash) {
         let mut picks = match crash {
             Crash::Process => None,
-            Crash::Power { seed } => Some(Picks(seed)),
+            Crash::Power { seed } => Some(SeededPicker(seed)),
         };
         let unsynced = self.wal.len() - self.synced;
         let kept = self.synced + picks.as_mut().map_or(0, |picks| picks.below(unsynced + 1));
@@ -282,7 +282,7 @@ impl File {
         rest.get(..length).unwrap_or(rest).to_vec()
     }
 
-    fn lose(&mut self, picks: &mut Picks) {
+    fn lose(&mut self, picks: &mut SeededPicker) {
         let unsynced = self.bytes.len() - self.synced;
         let kept = picks.below(unsynced + 1);
         self.bytes.truncate(self.synced + kept);
@@ -305,9 +305,9 @@ impl File {
 
 /// A small seeded generator, so that the same data survives on every run.
 #[derive(Debug, Default)]
-struct Picks(u64);
+struct SeededPicker(u64);
 
-impl Picks {
+impl SeededPicker {
     fn below(&mut self, bound: usize) -> usize {
         // SplitMix64.
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
@@ -363,7 +363,7 @@ impl Disk {
     pub fn slow_down(&self, usual_us: u64, seed: u64) {
         let mut platter = self.lock();
         platter.syncs.usual_us = usual_us;
-        platter.syncs.picks = Picks(seed);
+        platter.syncs.picks = SeededPicker(seed);
     }
 
     /// Delays the next sync by `us` microseconds.
@@ -377,7 +377,7 @@ impl Disk {
     }
 
     /// Cancels all pending faults. Does not undo a power loss that has occurred.
-    pub fn mend(&self) {
+    pub fn repair(&self) {
         let mut platter = self.lock();
         platter.faults.full = false;
         platter.faults.sync_fails = false;
@@ -415,7 +415,7 @@ impl Disk {
 
     /// Flips one durable bit of the Raft log or the audit log, if any. The machine must be off.
     pub fn rot(&self, seed: u64) {
-        let mut picks = Picks(seed);
+        let mut picks = SeededPicker(seed);
         let platter = &mut *self.lock();
         let logged = picks.below(2) == 0;
         let at = picks.below(platter.flushed.entries.len());
@@ -468,7 +468,7 @@ impl Disk {
         self.lock().files = segments.into_iter().map(file).collect();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Platter> {
+    fn lock(&self) -> MutexGuard<'_, DiskContents> {
         self.platter.lock()
     }
 }
@@ -499,7 +499,9 @@ impl Memory {
         if let Some(stamp) = platter.live.meta.get(&MetaKey::Format) {
             check_format(stamp)?;
         }
-        platter.asides.retain(|&aside, _| aside == Aside::Staged);
+        platter
+            .asides
+            .retain(|&aside, _| aside == AuxiliaryFile::Staged);
         drop(platter);
         let files = || DiskFiles {
             disk: disk.clone(),
@@ -515,19 +517,19 @@ impl Memory {
         })
     }
 
-    fn read(&self) -> Result<MutexGuard<'_, Platter>, EngineError> {
+    fn read(&self) -> Result<MutexGuard<'_, DiskContents>, EngineError> {
         let platter = self.disk.lock();
         platter.power(self.boot)?;
         Ok(platter)
     }
 
-    fn step(&self, step: DiskStep) -> Result<MutexGuard<'_, Platter>, EngineError> {
+    fn step(&self, step: DiskStep) -> Result<MutexGuard<'_, DiskContents>, EngineError> {
         let mut platter = self.disk.lock();
         platter.step(self.boot, step)?;
         Ok(platter)
     }
 
-    fn book(&self) -> MutexGuard<'_, Segments<DiskFiles>> {
+    fn audit_log(&self) -> MutexGuard<'_, Segments<DiskFiles>> {
         self.segments.lock()
     }
 
@@ -599,7 +601,7 @@ impl Engine for Memory {
         self.sync()?;
         let mut platter = self.read()?;
         for (first, last) in platter.tables.purge(upto) {
-            let Platter { live, flushed, .. } = &mut *platter;
+            let DiskContents { live, flushed, .. } = &mut *platter;
             for log in [live, flushed] {
                 log.entries
                     .retain(|index, _| !(first..=last).contains(index));
@@ -626,7 +628,7 @@ impl Engine for Memory {
         Ok(())
     }
 
-    fn sync_takes(&self) -> Duration {
+    fn simulated_sync_delay(&self) -> Duration {
         let syncs = &mut self.disk.lock().syncs;
         let usual = usize::try_from(syncs.usual_us).unwrap_or(usize::MAX);
         let usual = syncs.picks.below(usual.saturating_add(1)) as u64;
@@ -702,7 +704,7 @@ impl Engine for Memory {
 
     fn flush(&self) -> Result<Option<u64>, EngineError> {
         self.payloads.sync()?;
-        self.book().sync()?;
+        self.audit_log().sync()?;
         let mut platter = self.step(DiskStep::Write)?;
         // A flush atomically makes all column families durable, including the log.
         platter.state_flushed = platter.state.clone();
@@ -710,14 +712,14 @@ impl Engine for Memory {
         Ok(platter.state.applied.as_ref().map(|applied| applied.index))
     }
 
-    fn append_frame(&self, frame: SegmentFrame<'_>) -> Result<Wrote, EngineError> {
+    fn append_frame(&self, frame: SegmentFrame<'_>) -> Result<FrameWriteResult, EngineError> {
         drop(self.read()?);
-        self.book().append(frame)
+        self.audit_log().append(frame)
     }
 
     fn sync_segments(&self) -> Result<(), EngineError> {
         self.payloads.sync()?;
-        self.book().sync()
+        self.audit_log().sync()
     }
 
     fn payloads(&self) -> &dyn PayloadStore {
@@ -725,7 +727,7 @@ impl Engine for Memory {
     }
 
     fn segment_tail(&self) -> Option<SegmentTail> {
-        self.book().tail()
+        self.audit_log().tail()
     }
 
     fn read_segment(
@@ -734,44 +736,48 @@ impl Engine for Memory {
         offset: u64,
         length: usize,
     ) -> Result<Vec<u8>, EngineError> {
-        self.book().read(segment, offset, length)
+        self.audit_log().read(segment, offset, length)
     }
 
-    fn segments(&self) -> Vec<HeldSegment> {
-        self.book().segments()
+    fn segments(&self) -> Vec<StoredSegmentInfo> {
+        self.audit_log().segments()
     }
 
-    fn missing(&self) -> Vec<Missing> {
-        self.book().missing()
+    fn missing(&self) -> Vec<SegmentGap> {
+        self.audit_log().missing()
     }
 
     fn forget(&self, before: u64) -> Result<(), EngineError> {
-        self.book().forget(before)
+        self.audit_log().forget(before)
     }
 
-    fn take_in(&self, incoming: &mut Incoming, bytes: &[u8]) -> Result<(), TakeError> {
+    fn receive_segment_chunk(
+        &self,
+        incoming: &mut Incoming,
+        bytes: &[u8],
+    ) -> Result<(), ReceiveSegmentError> {
         self.incoming().take(&self.segments, incoming, bytes)
     }
 
-    fn put_in(&self, incoming: Incoming) -> Result<(), TakeError> {
+    fn install_received_segment(&self, incoming: Incoming) -> Result<(), ReceiveSegmentError> {
         self.incoming().put(&self.segments, &incoming)
     }
 
-    fn staged_head(&self) -> Result<Option<HeadPlace>, EngineError> {
-        self.book().staged()
+    fn staged_head(&self) -> Result<Option<HeadPosition>, EngineError> {
+        self.audit_log().staged()
     }
 
     fn adopt_head(&self) -> Result<(), EngineError> {
-        self.book().adopt()
+        self.audit_log().adopt()
     }
 
     fn discard_head(&self) -> Result<(), EngineError> {
-        self.book().discard()
+        self.audit_log().discard()
     }
 }
 
 /// Flips one bit.
-fn turn(bytes: &mut [u8], picks: &mut Picks) {
+fn turn(bytes: &mut [u8], picks: &mut SeededPicker) {
     let at = picks.below(bytes.len());
     if let Some(byte) = bytes.get_mut(at) {
         *byte ^= 1 << picks.below(8);

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::blocking::DiskMutex;
-use crate::error::{EngineError, TakeError};
-use crate::incoming::{FrameMisfit, Incoming, IncomingPart};
+use crate::error::{EngineError, ReceiveSegmentError};
+use crate::incoming::{FrameMismatchKind, Incoming, IncomingPart};
 use crate::limits::SYNC_INCOMING_BYTES;
 use crate::segments::{Files, Segments};
 
@@ -45,10 +45,10 @@ impl<P: PartFiles> PartWriters<P> {
     /// Verifies received bytes, then writes them.
     pub(crate) fn take<F: Files>(
         &mut self,
-        book: &DiskMutex<Segments<F>>,
+        audit_log: &DiskMutex<Segments<F>>,
         incoming: &mut Incoming,
         bytes: &[u8],
-    ) -> Result<(), TakeError> {
+    ) -> Result<(), ReceiveSegmentError> {
         let at = incoming.bytes();
         incoming.check(bytes)?;
         let mut writer = match incoming.ticket {
@@ -56,7 +56,7 @@ impl<P: PartFiles> PartWriters<P> {
             None => self.begin(incoming)?,
         };
         if incoming.differs_at.is_none() {
-            let held = book.lock().read(incoming.segment, at, bytes.len())?;
+            let held = audit_log.lock().read(incoming.segment, at, bytes.len())?;
             let same = held.iter().zip(bytes).take_while(|(a, b)| a == b).count();
             incoming.differs_at = (same < held.len()).then_some(at.saturating_add(same as u64));
         }
@@ -75,21 +75,21 @@ impl<P: PartFiles> PartWriters<P> {
     /// Syncs a complete incoming segment and moves it into place.
     pub(crate) fn put<F: Files>(
         &mut self,
-        book: &DiskMutex<Segments<F>>,
+        audit_log: &DiskMutex<Segments<F>>,
         incoming: &Incoming,
-    ) -> Result<(), TakeError> {
+    ) -> Result<(), ReceiveSegmentError> {
         incoming.check_whole()?;
         let ticket = incoming.ticket.unwrap_or_default();
         self.writer(incoming, ticket)?;
         self.files.sync(incoming.part)?;
         self.writers.remove(&incoming.part);
-        Ok(book.lock().put(incoming)?)
+        Ok(audit_log.lock().put(incoming)?)
     }
 
-    fn writer(&self, incoming: &Incoming, ticket: u64) -> Result<PartWriter, TakeError> {
+    fn writer(&self, incoming: &Incoming, ticket: u64) -> Result<PartWriter, ReceiveSegmentError> {
         let writer = self.writers.get(&incoming.part);
         let writer = writer.filter(|writer| writer.ticket == ticket).copied();
-        Ok(writer.ok_or_else(|| incoming.unfit(FrameMisfit::Superseded))?)
+        Ok(writer.ok_or_else(|| incoming.unfit(FrameMismatchKind::Superseded))?)
     }
 
     fn begin(&mut self, incoming: &mut Incoming) -> Result<PartWriter, EngineError> {

@@ -34,24 +34,24 @@ use tollbook_audit::layout::PAYLOADS;
 use crate::blocking::{DiskMutex, wait_for_disk};
 use crate::directory::{Directory, DirectoryParts};
 use crate::engine::{
-    Applied, Engine, HeadPlace, HeldSegment, MetaKey, SegmentFrame, SegmentTail, StateView,
-    StateWrite, WriteRows, Wrote, check_format,
+    Applied, Engine, FrameWriteResult, HeadPosition, MetaKey, SegmentFrame, SegmentTail, StateView,
+    StateWrite, StoredSegmentInfo, WriteRows, check_format,
 };
-use crate::error::{EngineError, TakeError};
-use crate::incoming::{Incoming, Missing};
+use crate::error::{EngineError, ReceiveSegmentError};
+use crate::incoming::{Incoming, SegmentGap};
 use crate::limits::{
-    FLUSH_POLLS_WARNED, TABLES_ASIDE_LIMIT, UNFLUSHED_BYTES_LIMIT, WAIT_FROM_BYTES,
+    FLUSH_POLLS_WARNED, IMMUTABLE_MEMTABLES_LIMIT, UNFLUSHED_BYTES_LIMIT, WAIT_FROM_BYTES,
 };
 use crate::log_files::LogFiles;
 use crate::parts::PartWriters;
 use crate::payload_folder::PayloadFolder;
 use crate::payloads::PayloadStore;
 use crate::segments::Segments;
-use crate::wal::{self, Writes};
+use crate::wal::{self, WriteCounter};
 
 use self::log_rows::LogPlace;
 use self::pending::PendingRows;
-use self::state::{Frozen, StagedFile};
+use self::state::{RocksStateView, StagedFile};
 
 /// Format of a new directory.
 const FIRST_FORMAT: u32 = 1;
@@ -91,9 +91,9 @@ pub struct Rocks {
     /// The index range of the Raft log's rows before the migration, which holds this lock.
     log: DiskMutex<LogEnds>,
     /// Held during a write to the write-ahead log, so that sequence numbers ascend.
-    writes: DiskMutex<Writes>,
+    writes: DiskMutex<WriteCounter>,
     /// Held during a state write, and by a flush while it switches memtables.
-    gate: DiskMutex<FlushState>,
+    gateway: DiskMutex<FlushState>,
     /// One flush at a time.
     flushing: DiskMutex<()>,
     staged: DiskMutex<StagedFile>,
@@ -135,7 +135,7 @@ impl Rocks {
             .map_err(|source| io_error("create directory", path.clone(), source))?;
         let (in_use, marked) = lock(path)?;
         if marked {
-            wal::mend(path)?;
+            wal::repair(path)?;
         }
         let families = FAMILIES.map(|name| ColumnFamilyDescriptor::new(name, options::family()));
         let db = DB::open_cf_descriptors(&options::database()?, path, families)
@@ -152,8 +152,8 @@ impl Rocks {
             db,
             files: OnceLock::new(),
             log: DiskMutex::new(LogEnds { range: None }),
-            writes: DiskMutex::new(Writes::new()),
-            gate: DiskMutex::default(),
+            writes: DiskMutex::new(WriteCounter::new()),
+            gateway: DiskMutex::default(),
             flushing: DiskMutex::new(()),
             staged: DiskMutex::default(),
             segments: DiskMutex::new(segments),
@@ -166,7 +166,7 @@ impl Rocks {
         rocks.remove_staged()?;
         rocks.check_format()?;
         rocks.open_log()?;
-        rocks.gate.lock().applied = rocks.applied()?.map(|applied| applied.index);
+        rocks.gateway.lock().applied = rocks.applied()?.map(|applied| applied.index);
         Ok(rocks)
     }
 
@@ -205,10 +205,10 @@ impl Rocks {
     /// may be the consensus thread, so this waits for the disk only if a memtable would grow too
     /// large.
     fn count_unflushed(&self, bytes: u64) -> Result<(), EngineError> {
-        let mut gate = self.gate.lock();
-        gate.unflushed_bytes = gate.unflushed_bytes.saturating_add(bytes);
-        let unflushed = gate.unflushed_bytes;
-        drop(gate);
+        let mut gateway = self.gateway.lock();
+        gateway.unflushed_bytes = gateway.unflushed_bytes.saturating_add(bytes);
+        let unflushed = gateway.unflushed_bytes;
+        drop(gateway);
         if unflushed <= UNFLUSHED_BYTES_LIMIT {
             return Ok(());
         }
@@ -226,7 +226,7 @@ impl Rocks {
     /// more memtables yet.
     fn set_aside(&self) -> Result<bool, EngineError> {
         // A flush would now block, and all writers with it.
-        if self.tables_aside()? >= TABLES_ASIDE_LIMIT {
+        if self.tables_aside()? >= IMMUTABLE_MEMTABLES_LIMIT {
             return Ok(false);
         }
         // Sync once outside the lock, so that the syncs under it have little left to do.
@@ -236,17 +236,17 @@ impl Rocks {
         options.set_wait(false);
         let families = FAMILIES.map(|name| self.family(name));
         let families: Vec<_> = families.iter().collect();
-        let mut gate = self.gate.lock();
-        gate.unflushed_bytes += self.write_rows(&mut gate.pending)?;
+        let mut gateway = self.gateway.lock();
+        gateway.unflushed_bytes += self.write_rows(&mut gateway.pending)?;
         self.payloads.sync()?;
-        self.book().sync()?;
+        self.audit_log().sync()?;
         // A node may apply what its peers have committed before its own log is synced.
         self.sync()?;
         let mut writes = self.writes.lock();
         match self.db.flush_cfs_opt(&families, &options) {
             Ok(()) => {
                 writes.begin_file();
-                gate.unflushed_bytes = 0;
+                gateway.unflushed_bytes = 0;
                 Ok(true)
             }
             Err(error) if error.kind() == ErrorKind::TryAgain => Ok(false),
@@ -296,7 +296,7 @@ impl Rocks {
     /// See [`Engine::flush`].
     fn flush_all(&self) -> Result<Option<u64>, EngineError> {
         let _one_at_a_time = self.flushing.lock();
-        let applied = self.gate.lock().applied;
+        let applied = self.gateway.lock().applied;
         while !self.set_aside()? {
             self.check_background()?;
             thread::sleep(FLUSH_CHECK_EVERY);
@@ -305,7 +305,7 @@ impl Rocks {
         Ok(applied)
     }
 
-    fn book(&self) -> MutexGuard<'_, Segments<Directory>> {
+    fn audit_log(&self) -> MutexGuard<'_, Segments<Directory>> {
         self.segments.lock()
     }
 }
@@ -314,7 +314,7 @@ impl Drop for Rocks {
     /// `RocksDB` flushes when it closes, so sync the segments first, as in every flush. This is
     /// best effort: a graceful stop has already flushed, and otherwise the Raft log is replayed.
     fn drop(&mut self) {
-        let synced = self.book().sync().and_then(|()| self.payloads.sync());
+        let synced = self.audit_log().sync().and_then(|()| self.payloads.sync());
         if let Err(error) = synced.and_then(|()| self.write_pending()) {
             tracing::error!(%error, "cannot save the audit log or the state while closing");
         }
@@ -394,15 +394,15 @@ impl Engine for Rocks {
     }
 
     fn apply(&self, index: u64, mark: &[u8], writes: &[StateWrite]) -> Result<(), EngineError> {
-        let mut gate = self.gate.lock();
-        gate.pending.add(mark_value(index, mark), writes);
+        let mut gateway = self.gateway.lock();
+        gateway.pending.add(mark_value(index, mark), writes);
         // A crash here, or any time before a flush, loses whole entries; the log replays them.
-        gate.applied = Some(index);
-        if !gate.pending.is_full() {
+        gateway.applied = Some(index);
+        if !gateway.pending.is_full() {
             return Ok(());
         }
-        let bytes = self.write_rows(&mut gate.pending)?;
-        drop(gate);
+        let bytes = self.write_rows(&mut gateway.pending)?;
+        drop(gateway);
         self.count_unflushed(bytes)
     }
 
@@ -421,7 +421,7 @@ impl Engine for Rocks {
 
     fn view(&self) -> Result<Box<dyn StateView + '_>, EngineError> {
         self.write_pending()?;
-        Ok(Box::new(Frozen::new(self)?))
+        Ok(Box::new(RocksStateView::new(self)?))
     }
 
     fn applied(&self) -> Result<Option<Applied>, EngineError> {
@@ -448,23 +448,23 @@ impl Engine for Rocks {
         self.flush_all()
     }
 
-    fn append_frame(&self, frame: SegmentFrame<'_>) -> Result<Wrote, EngineError> {
-        self.book().append(frame)
+    fn append_frame(&self, frame: SegmentFrame<'_>) -> Result<FrameWriteResult, EngineError> {
+        self.audit_log().append(frame)
     }
 
     /// Releases the lock during the sync, so that frames can be appended meanwhile.
     fn sync_segments(&self) -> Result<(), EngineError> {
         self.payloads.sync()?;
-        let mut book = self.book();
-        let Some((segment, end)) = book.unsynced() else {
+        let mut audit_log = self.audit_log();
+        let Some((segment, end)) = audit_log.unsynced() else {
             return Ok(());
         };
-        let file = book.files().open_file(segment)?;
-        drop(book);
+        let file = audit_log.files().open_file(segment)?;
+        drop(audit_log);
         let result = wait_for_disk(|| file.sync_data());
-        let mut book = self.book();
-        result.map_err(|source| book.files().sync_failed(segment, source))?;
-        book.synced(segment, end);
+        let mut audit_log = self.audit_log();
+        result.map_err(|source| audit_log.files().sync_failed(segment, source))?;
+        audit_log.synced(segment, end);
         Ok(())
     }
 
@@ -473,7 +473,7 @@ impl Engine for Rocks {
     }
 
     fn segment_tail(&self) -> Option<SegmentTail> {
-        self.book().tail()
+        self.audit_log().tail()
     }
 
     fn read_segment(
@@ -482,46 +482,52 @@ impl Engine for Rocks {
         offset: u64,
         length: usize,
     ) -> Result<Vec<u8>, EngineError> {
-        self.book().read(segment, offset, length)
+        self.audit_log().read(segment, offset, length)
     }
 
-    fn segments(&self) -> Vec<HeldSegment> {
-        self.book().segments()
+    fn segments(&self) -> Vec<StoredSegmentInfo> {
+        self.audit_log().segments()
     }
 
-    fn missing(&self) -> Vec<Missing> {
-        self.book().missing()
+    fn missing(&self) -> Vec<SegmentGap> {
+        self.audit_log().missing()
     }
 
     fn forget(&self, before: u64) -> Result<(), EngineError> {
-        let mut book = self.book();
+        let mut audit_log = self.audit_log();
         // Hold the file open, so that its blocks are freed after releasing the lock that commits
         // need.
-        let oldest = book.oldest().map(|oldest| book.files().hold(oldest));
-        let forgotten = book.forget(before);
-        drop(book);
+        let oldest = audit_log
+            .oldest()
+            .map(|oldest| audit_log.files().hold(oldest));
+        let forgotten = audit_log.forget(before);
+        drop(audit_log);
         drop(oldest);
         forgotten
     }
 
-    fn take_in(&self, incoming: &mut Incoming, bytes: &[u8]) -> Result<(), TakeError> {
+    fn receive_segment_chunk(
+        &self,
+        incoming: &mut Incoming,
+        bytes: &[u8],
+    ) -> Result<(), ReceiveSegmentError> {
         self.parts.lock().take(&self.segments, incoming, bytes)
     }
 
-    fn put_in(&self, incoming: Incoming) -> Result<(), TakeError> {
+    fn install_received_segment(&self, incoming: Incoming) -> Result<(), ReceiveSegmentError> {
         self.parts.lock().put(&self.segments, &incoming)
     }
 
-    fn staged_head(&self) -> Result<Option<HeadPlace>, EngineError> {
-        self.book().staged()
+    fn staged_head(&self) -> Result<Option<HeadPosition>, EngineError> {
+        self.audit_log().staged()
     }
 
     fn adopt_head(&self) -> Result<(), EngineError> {
-        self.book().adopt()
+        self.audit_log().adopt()
     }
 
     fn discard_head(&self) -> Result<(), EngineError> {
-        self.book().discard()
+        self.audit_log().discard()
     }
 }
 

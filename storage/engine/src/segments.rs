@@ -10,11 +10,13 @@
 use std::collections::BTreeMap;
 
 use tollbook_audit::frame::{FrameHeader, HASH_BYTES, HEADER_BYTES};
-use tollbook_audit::order::SegmentLink;
+use tollbook_audit::segment_index::SegmentLink;
 
-use crate::engine::{Extent, HeadPlace, HeldSegment, SegmentFrame, SegmentTail, Wrote};
+use crate::engine::{
+    Extent, FrameWriteResult, HeadPosition, SegmentFrame, SegmentTail, StoredSegmentInfo,
+};
 use crate::error::EngineError;
-use crate::incoming::{ChainPlace, Incoming, IncomingPart, Missing};
+use crate::incoming::{ChainPosition, Incoming, IncomingPart, SegmentGap};
 use crate::limits::SCAN_CHUNK_BYTES;
 use crate::scan;
 
@@ -45,13 +47,14 @@ pub(crate) trait Files {
     fn discard(&mut self) -> Result<(), EngineError>;
     /// Removes a file, durably.
     fn remove(&mut self, segment: u64) -> Result<(), EngineError>;
-    /// The order that [`Files::keep_order`] and [`Files::follow`] saved, unless it was lost.
+    /// The order that [`Files::save_segment_order`] and [`Files::follow`] saved, unless it was
+    /// lost.
     fn order(&self) -> Option<Vec<SegmentLink>> {
         None
     }
     /// Saves which segment continues which, so that the next start need not check. `None` clears
     /// it. Not durable, and write errors are ignored.
-    fn keep_order(&mut self, _order: Option<&[SegmentLink]>) {}
+    fn save_segment_order(&mut self, _order: Option<&[SegmentLink]>) {}
     /// Appends the newest segment to the saved order, if there is one.
     fn follow(&mut self, _newest: SegmentLink) {}
 }
@@ -81,35 +84,35 @@ pub(crate) struct Segments<F> {
     newest: Option<NewestSegment>,
     tail: Option<SegmentTail>,
     /// For each segment that follows a gap, the chain position at which the gap ends.
-    holes: BTreeMap<u64, ChainPlace>,
+    holes: BTreeMap<u64, ChainPosition>,
 }
 
 impl<F: Files> Segments<F> {
     /// Finds the end of the audit log without changing it. The first write truncates a torn tail,
     /// so a caller that inspects the tail and refuses to start leaves everything as it was.
     pub(crate) fn open(files: F) -> Result<Self, EngineError> {
-        let mut book = Self {
+        let mut audit_log = Self {
             closed: files.list()?,
             files,
             newest: None,
             tail: None,
             holes: BTreeMap::new(),
         };
-        if let Some((segment, length)) = book.closed.pop_last() {
-            let end = book.find_end(segment, length)?;
-            book.newest = Some(NewestSegment {
+        if let Some((segment, length)) = audit_log.closed.pop_last() {
+            let end = audit_log.find_end(segment, length)?;
+            audit_log.newest = Some(NewestSegment {
                 segment,
                 end: end.offset,
                 torn: length - end.offset,
                 unsynced: true,
             });
-            book.tail = match end.last {
+            audit_log.tail = match end.last {
                 Some(last) => Some(last),
-                None => book.tail_before()?,
+                None => audit_log.tail_before()?,
             };
         }
-        book.find_holes()?;
-        Ok(book)
+        audit_log.find_holes()?;
+        Ok(audit_log)
     }
 
     fn find_holes(&mut self) -> Result<(), EngineError> {
@@ -133,7 +136,7 @@ impl<F: Files> Segments<F> {
         }
         let order = self.order();
         if order != known {
-            self.files.keep_order(order.as_deref());
+            self.files.save_segment_order(order.as_deref());
         }
         Ok(())
     }
@@ -191,7 +194,10 @@ impl<F: Files> Segments<F> {
     }
 
     /// Writes a frame, or compares it with the one that is already there.
-    pub(crate) fn append(&mut self, frame: SegmentFrame<'_>) -> Result<Wrote, EngineError> {
+    pub(crate) fn append(
+        &mut self,
+        frame: SegmentFrame<'_>,
+    ) -> Result<FrameWriteResult, EngineError> {
         match self.end_of(frame.segment) {
             Some(end) if frame.offset < end => self.compare(frame),
             Some(_) => self.write(frame),
@@ -243,7 +249,7 @@ impl<F: Files> Segments<F> {
     }
 
     /// The stored segments, in order.
-    pub(crate) fn segments(&self) -> Vec<HeldSegment> {
+    pub(crate) fn segments(&self) -> Vec<StoredSegmentInfo> {
         let mut segments = Vec::new();
         let mut above = None;
         for (segment, bytes) in self.held().rev() {
@@ -252,7 +258,7 @@ impl<F: Files> Segments<F> {
                 Some(above) if self.holes.contains_key(&above) => Extent::Partial,
                 Some(_) => Extent::Whole,
             };
-            segments.push(HeldSegment {
+            segments.push(StoredSegmentInfo {
                 segment,
                 bytes,
                 extent,
@@ -264,8 +270,8 @@ impl<F: Files> Segments<F> {
     }
 
     /// The gaps, in order.
-    pub(crate) fn missing(&self) -> Vec<Missing> {
-        let missing = |(&segment, &until): (&u64, &ChainPlace)| Missing {
+    pub(crate) fn missing(&self) -> Vec<SegmentGap> {
+        let missing = |(&segment, &until): (&u64, &ChainPosition)| SegmentGap {
             below: self.below(segment),
             until,
         };
@@ -299,7 +305,7 @@ impl<F: Files> Segments<F> {
     }
 
     /// Where the staged segment ends, if there is one.
-    pub(crate) fn staged(&self) -> Result<Option<HeadPlace>, EngineError> {
+    pub(crate) fn staged(&self) -> Result<Option<HeadPosition>, EngineError> {
         let Some(bytes) = self.files.staged()? else {
             return Ok(None);
         };
@@ -310,7 +316,7 @@ impl<F: Files> Segments<F> {
             .ok()
             .flatten()
             .zip(<[u8; HASH_BYTES]>::try_from(hash.as_slice()).ok())
-            .map(|(header, hash)| HeadPlace {
+            .map(|(header, hash)| HeadPosition {
                 segment: header.first_index,
                 bytes,
                 hash,
@@ -319,7 +325,7 @@ impl<F: Files> Segments<F> {
 
     /// Makes the staged segment the newest segment.
     pub(crate) fn adopt(&mut self) -> Result<(), EngineError> {
-        let Some(HeadPlace { segment, bytes, .. }) = self.staged()? else {
+        let Some(HeadPosition { segment, bytes, .. }) = self.staged()? else {
             return Ok(());
         };
         let end = scan::end_of(
@@ -350,7 +356,7 @@ impl<F: Files> Segments<F> {
         self.tail = Some(last);
         self.find_hole(segment)?;
         let order = self.order();
-        self.files.keep_order(order.as_deref());
+        self.files.save_segment_order(order.as_deref());
         Ok(())
     }
 
@@ -386,7 +392,7 @@ impl<F: Files> Segments<F> {
         self.find_hole(until.records)?;
         if self.holes.is_empty() {
             let order = self.order();
-            self.files.keep_order(order.as_deref());
+            self.files.save_segment_order(order.as_deref());
         }
         Ok(())
     }
@@ -453,7 +459,7 @@ impl<F: Files> Segments<F> {
             None => Vec::new(),
         };
         if before != header.prev_frame_hash {
-            let place = ChainPlace {
+            let place = ChainPosition {
                 log_id: header.log_id,
                 frames: header.frame_no,
                 records: header.first_index,
@@ -472,10 +478,10 @@ impl<F: Files> Segments<F> {
         }
     }
 
-    fn compare(&self, frame: SegmentFrame<'_>) -> Result<Wrote, EngineError> {
+    fn compare(&self, frame: SegmentFrame<'_>) -> Result<FrameWriteResult, EngineError> {
         let held = self.read(frame.segment, frame.offset, frame.bytes.len())?;
         if held == frame.bytes {
-            Ok(Wrote::Compared)
+            Ok(FrameWriteResult::Compared)
         } else {
             Err(EngineError::FrameDiffers {
                 segment: frame.segment,
@@ -484,7 +490,7 @@ impl<F: Files> Segments<F> {
         }
     }
 
-    fn write(&mut self, frame: SegmentFrame<'_>) -> Result<Wrote, EngineError> {
+    fn write(&mut self, frame: SegmentFrame<'_>) -> Result<FrameWriteResult, EngineError> {
         let newest = self.newest.filter(|newest| newest.segment == frame.segment);
         let end = newest.map_or(0, |newest| newest.end);
         self.expect_next(frame, end)?;
@@ -503,7 +509,7 @@ impl<F: Files> Segments<F> {
             unsynced: true,
         });
         self.tail = Some(tail);
-        Ok(Wrote::Written)
+        Ok(FrameWriteResult::Written)
     }
 
     /// Checks that the staged segment is not older than the newest segment.

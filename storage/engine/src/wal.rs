@@ -45,9 +45,9 @@ pub(crate) struct WriteMark {
 
 /// Counts the writes, and tracks which are synced.
 #[derive(Debug)]
-pub(crate) struct Writes(WriteMark);
+pub(crate) struct WriteCounter(WriteMark);
 
-impl Writes {
+impl WriteCounter {
     pub(crate) const fn new() -> Self {
         Self(WriteMark {
             number: 0,
@@ -117,7 +117,7 @@ enum WalEnd {
 
 /// Truncates unacknowledged writes that a power loss has torn. Call this before opening the
 /// database, and only if the previous process gave each write a [`WriteMark`].
-pub(crate) fn mend(database: &Path) -> Result<(), EngineError> {
+pub(crate) fn repair(database: &Path) -> Result<(), EngineError> {
     let Some(path) = newest(database)? else {
         return Ok(());
     };
@@ -310,7 +310,7 @@ fn piece(block: &[u8], at: usize) -> WalPiece {
 
 /// The evidence found in and after an unreadable record.
 #[derive(Default)]
-struct Behind {
+struct DamageEvidence {
     /// A sector of nothing but zeros: a page that did not reach the disk.
     hole: bool,
     /// A later write's mark shows that the record had been synced.
@@ -318,8 +318,8 @@ struct Behind {
 }
 
 /// `number` is that of the write before the record at `begin`.
-fn look_behind(file: &File, begin: u64, number: Option<u64>) -> io::Result<Behind> {
-    let mut found = Behind::default();
+fn look_behind(file: &File, begin: u64, number: Option<u64>) -> io::Result<DamageEvidence> {
+    let mut found = DamageEvidence::default();
     let mut seam = Vec::new();
     let mut offset = begin - begin % BLOCK as u64;
     loop {

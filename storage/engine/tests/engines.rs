@@ -13,15 +13,18 @@ mod payloads;
 
 use bytes::Bytes;
 
-use tollbook_storage::{Applied, Engine, EngineError, FORMAT, MetaKey, StateWrite, Wrote};
+use tollbook_storage::{
+    Applied, Engine, EngineError, FORMAT, FrameWriteResult, MetaKey, StateWrite,
+};
 
 use self::frames::Frames;
 use self::holes::{
-    a_damaged_end_of_ours_is_replaced_by_checked_bytes, a_head_behind_the_book_leaves_a_hole,
-    a_head_that_the_book_holds_already_changes_nothing, a_hole_is_filled_from_its_end_down,
-    a_second_incoming_ends_the_first, another_frame_of_ours_is_never_replaced,
+    a_conflicting_local_frame_is_never_replaced,
+    a_damaged_local_segment_is_replaced_by_verified_bytes,
+    a_head_beyond_the_audit_log_leaves_a_gap, a_hole_is_filled_from_its_end_down,
+    a_partly_received_segment_is_removed_at_the_next_open, a_second_transfer_supersedes_the_first,
+    adopting_a_head_that_is_already_stored_changes_nothing,
     bytes_that_do_not_fit_are_refused_and_change_nothing,
-    what_came_in_part_is_gone_at_the_next_open,
 };
 use self::payloads::{
     a_payload_file_is_removed_unless_it_has_grown, only_changes_by_others_are_reported,
@@ -45,9 +48,9 @@ mod memory {
     use tollbook_storage::{Disk, EngineError, Memory};
 
     #[derive(Default)]
-    pub(crate) struct Twin(Disk);
+    pub(crate) struct SimulatedMachine(Disk);
 
-    impl super::Machine for Twin {
+    impl super::Machine for SimulatedMachine {
         type Engine = Memory;
 
         fn try_open(&self) -> Result<Memory, EngineError> {
@@ -141,7 +144,7 @@ mod files {
 macro_rules! claims {
     ($($claim:ident),* $(,)?) => {
         mod on_memory {
-            $(#[test] fn $claim() { super::$claim(&super::memory::Twin::default()); })*
+            $(#[test] fn $claim() { super::$claim(&super::memory::SimulatedMachine::default()); })*
         }
         #[cfg(feature = "rocksdb")]
         mod on_rocks {
@@ -170,14 +173,14 @@ claims!(
     a_frame_out_of_turn_is_refused,
     a_new_segment_begins_at_its_first_frame,
     a_segment_is_read_up_to_its_last_whole_frame,
-    a_head_behind_the_book_leaves_a_hole,
+    a_head_beyond_the_audit_log_leaves_a_gap,
     a_hole_is_filled_from_its_end_down,
-    a_head_that_the_book_holds_already_changes_nothing,
+    adopting_a_head_that_is_already_stored_changes_nothing,
     bytes_that_do_not_fit_are_refused_and_change_nothing,
-    another_frame_of_ours_is_never_replaced,
-    a_damaged_end_of_ours_is_replaced_by_checked_bytes,
-    a_second_incoming_ends_the_first,
-    what_came_in_part_is_gone_at_the_next_open,
+    a_conflicting_local_frame_is_never_replaced,
+    a_damaged_local_segment_is_replaced_by_verified_bytes,
+    a_second_transfer_supersedes_the_first,
+    a_partly_received_segment_is_removed_at_the_next_open,
     payloads_are_written_at_their_offsets_and_survive_reopening,
     a_payload_file_is_removed_unless_it_has_grown,
     only_changes_by_others_are_reported,
@@ -395,7 +398,10 @@ fn frames_are_written_once_and_compared_after<M: Machine>(machine: &M) {
     let engine = machine.open();
     assert_eq!(engine.segment_tail(), None);
     for frame in frames.iter() {
-        assert_eq!(engine.append_frame(frame).unwrap(), Wrote::Written);
+        assert_eq!(
+            engine.append_frame(frame).unwrap(),
+            FrameWriteResult::Written
+        );
     }
     engine.sync_segments().unwrap();
     let tail = engine.segment_tail().unwrap();
@@ -404,17 +410,26 @@ fn frames_are_written_once_and_compared_after<M: Machine>(machine: &M) {
     let engine = machine.open();
     assert_eq!(engine.segment_tail(), Some(tail));
     for frame in frames.iter().skip(2) {
-        assert_eq!(engine.append_frame(frame).unwrap(), Wrote::Compared);
+        assert_eq!(
+            engine.append_frame(frame).unwrap(),
+            FrameWriteResult::Compared
+        );
     }
     let longer = Frames::new(6, 300);
-    assert_eq!(engine.append_frame(longer.get(5)).unwrap(), Wrote::Written);
+    assert_eq!(
+        engine.append_frame(longer.get(5)).unwrap(),
+        FrameWriteResult::Written
+    );
 }
 
 fn another_frame_in_the_same_place_is_refused<M: Machine>(machine: &M) {
     let engine = machine.open();
-    Frames::new(3, 300)
-        .iter()
-        .for_each(|frame| assert_eq!(engine.append_frame(frame).unwrap(), Wrote::Written));
+    Frames::new(3, 300).iter().for_each(|frame| {
+        assert_eq!(
+            engine.append_frame(frame).unwrap(),
+            FrameWriteResult::Written
+        );
+    });
     let others = Frames::new(3, 301);
     let refused = engine.append_frame(others.get(0)).unwrap_err();
     assert!(matches!(
@@ -453,14 +468,20 @@ fn a_frame_out_of_turn_is_refused<M: Machine>(machine: &M) {
 fn a_new_segment_begins_at_its_first_frame<M: Machine>(machine: &M) {
     let frames = Frames::with_cuts(9, 300, &[3, 4, 8]);
     let engine = machine.open();
-    frames
-        .iter()
-        .for_each(|frame| assert_eq!(engine.append_frame(frame).unwrap(), Wrote::Written));
+    frames.iter().for_each(|frame| {
+        assert_eq!(
+            engine.append_frame(frame).unwrap(),
+            FrameWriteResult::Written
+        );
+    });
     drop(engine);
     let engine = machine.open();
     assert_eq!(engine.segment_tail().unwrap().segment, 8);
     frames.iter().for_each(|frame| {
-        assert_eq!(engine.append_frame(frame).unwrap(), Wrote::Compared);
+        assert_eq!(
+            engine.append_frame(frame).unwrap(),
+            FrameWriteResult::Compared
+        );
     });
     let first = engine.read_segment(3, 0, 1 << 20).unwrap();
     assert_eq!(first, frames.get(3).bytes);
@@ -469,9 +490,12 @@ fn a_new_segment_begins_at_its_first_frame<M: Machine>(machine: &M) {
 fn a_segment_is_read_up_to_its_last_whole_frame<M: Machine>(machine: &M) {
     let frames = Frames::new(2, 300);
     let engine = machine.open();
-    frames
-        .iter()
-        .for_each(|frame| assert_eq!(engine.append_frame(frame).unwrap(), Wrote::Written));
+    frames.iter().for_each(|frame| {
+        assert_eq!(
+            engine.append_frame(frame).unwrap(),
+            FrameWriteResult::Written
+        );
+    });
     let all = engine.read_segment(0, 0, 1 << 20).unwrap();
     assert_eq!(all, [frames.get(0).bytes, frames.get(1).bytes].concat());
     let at = frames.get(1).offset;
@@ -482,7 +506,7 @@ fn a_segment_is_read_up_to_its_last_whole_frame<M: Machine>(machine: &M) {
 
 #[cfg(feature = "rocksdb")]
 mod directory {
-    use tollbook_storage::{Engine, EngineError, MetaKey, Rocks, Wrote};
+    use tollbook_storage::{Engine, EngineError, FrameWriteResult, MetaKey, Rocks};
 
     use super::frames::Frames;
     use super::rocks::Real;
@@ -516,8 +540,14 @@ mod directory {
         let engine = real.open();
         assert_eq!(engine.segment_tail().unwrap().frame_no, 0);
         assert_eq!(std::fs::read(&file).unwrap(), torn);
-        assert_eq!(engine.append_frame(frames.get(0)).unwrap(), Wrote::Compared);
-        assert_eq!(engine.append_frame(frames.get(1)).unwrap(), Wrote::Written);
+        assert_eq!(
+            engine.append_frame(frames.get(0)).unwrap(),
+            FrameWriteResult::Compared
+        );
+        assert_eq!(
+            engine.append_frame(frames.get(1)).unwrap(),
+            FrameWriteResult::Written
+        );
         let bytes = [frames.get(0).bytes, frames.get(1).bytes].concat();
         assert_eq!(std::fs::read(&file).unwrap(), bytes);
     }
@@ -539,7 +569,7 @@ mod directory {
 
     /// Simulates a crash by copying the directory, which loses the writes that are still buffered.
     #[test]
-    fn a_crash_after_a_purge_leaves_a_log_that_begins_where_it_says() {
+    fn the_purge_mark_survives_a_crash_after_the_purge() {
         let (real, crashed) = (Real::default(), Real::default());
         let engine = real.open();
         engine.append_log(0, &rows(100, 0)).unwrap();

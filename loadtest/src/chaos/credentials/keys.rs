@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::super::client::{CallAnswer, Line};
+use super::super::client::{CallAnswer, NodeConnection};
 use super::super::nodes::Node;
-use super::super::seed::Seed;
+use super::super::seed::RandomStream;
 use super::super::witness::Witness;
 use super::super::{CHECK_EVERY, HEALED_WITHIN};
 use super::{Credentials, set};
-use crate::peers::PeerError;
+use crate::processes::HarnessError;
 
 const KEPT: usize = 500;
 /// Credential references per header, since a server has at most 32 headers.
@@ -29,10 +29,10 @@ pub(super) fn change(
     nodes: &[Node],
     home: &Path,
     witness: &Witness,
-) -> Result<Vec<String>, PeerError> {
+) -> Result<Vec<String>, HarnessError> {
     let first = nodes
         .first()
-        .ok_or_else(|| PeerError::new("no node".into()))?;
+        .ok_or_else(|| HarnessError::new("no node".into()))?;
     println!("{KEPT} credentials are set");
     let mut values = Values::new();
     for number in 0..KEPT {
@@ -51,7 +51,7 @@ pub(super) fn change(
     let mut broken = Vec::new();
     for node in nodes {
         witness.take_keys();
-        let answer = Line::to(&node.data).call(u64::MAX / 2, &holder);
+        let answer = NodeConnection::to(&node.data).call(u64::MAX / 2, &holder);
         if answer != CallAnswer::Done {
             broken.push(format!(
                 "{}: a call with all credentials: {answer:?}",
@@ -84,7 +84,7 @@ pub(super) fn change(
 }
 
 /// Adds a server whose headers contain all credentials, in order.
-fn add_server(node: &Node, witness: &Witness) -> Result<(), PeerError> {
+fn add_server(node: &Node, witness: &Witness) -> Result<(), HarnessError> {
     let numbers: Vec<usize> = (0..KEPT).collect();
     let headers = numbers.chunks(IN_HEADER).enumerate().map(|(at, numbers)| {
         let references = numbers.iter().map(|number| format!("{{stored:c{number}}}"));
@@ -103,8 +103,8 @@ fn while_nodes_die(
     nodes: &[Node],
     home: &Path,
     values: &mut Values,
-) -> Result<usize, PeerError> {
-    let mut seed = Seed::stream(asked.seed, 1);
+) -> Result<usize, HarnessError> {
+    let mut seed = RandomStream::stream(asked.seed, 1);
     let mut changed = 0;
     for kill in 0..asked.kills {
         if kill % 20 == 0 {
@@ -134,7 +134,7 @@ fn while_nodes_die(
 }
 
 /// Waits until every node reports that a single key encrypts all values.
-fn settle(nodes: &[Node]) -> Result<(), PeerError> {
+fn settle(nodes: &[Node]) -> Result<(), HarnessError> {
     let end = Instant::now() + HEALED_WITHIN;
     let is_settled = |node: &Node| {
         let status = node.command(&["seal", "status", "--output", "json"]);
@@ -144,7 +144,7 @@ fn settle(nodes: &[Node]) -> Result<(), PeerError> {
     };
     while !nodes.iter().all(is_settled) {
         if Instant::now() > end {
-            return Err(PeerError::new(
+            return Err(HarnessError::new(
                 "the values are not sealed by one key".into(),
             ));
         }

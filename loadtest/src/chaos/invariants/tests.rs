@@ -1,5 +1,5 @@
 use super::*;
-use crate::chaos::book::Intent;
+use crate::chaos::audit_log::Intent;
 
 /// Two calls of `g`, both charged, sent and answered; then `g` was revoked.
 fn sound() -> Run {
@@ -10,22 +10,22 @@ fn sound() -> Run {
         at_us: index * 10,
         outcome: Some(("ok".to_owned(), false)),
     };
-    let made = |number| Called {
+    let made = |number| RecordedClientCall {
         number,
         label: "g".to_owned(),
         from_us: number * 10 - 5,
         answer: CallAnswer::Done,
     };
-    let seen = |number| Seen {
+    let seen = |number| ReceivedCall {
         number,
         at_us: number * 10 + 1,
     };
-    let book = Book {
+    let audit_log = AuditRecords {
         intents: HashMap::from([(1, intent(1)), (2, intent(2))]),
         revoked: HashMap::from([("g".to_owned(), 3)]),
         twice: Vec::new(),
     };
-    let pages = Pages::from([(0, b"a".to_vec()), (1, b"b".to_vec())]);
+    let pages = RawRecords::from([(0, b"a".to_vec()), (1, b"b".to_vec())]);
     let notes = BTreeMap::from([(2, "root".to_owned())]);
     let both = ["node-1", "node-2"];
     Run {
@@ -33,7 +33,7 @@ fn sound() -> Run {
         seen: vec![seen(1), seen(2)],
         ahead_us: 0,
         revoked: BTreeMap::from([("g".to_owned(), 30)]),
-        book,
+        audit_log,
         pages: both.map(|name| (name.to_owned(), pages.clone())).into(),
         notes: both.map(|name| (name.to_owned(), notes.clone())).into(),
     }
@@ -55,7 +55,7 @@ fn breaches(run: &Run) -> [usize; 8] {
 }
 
 #[test]
-fn a_sound_run_breaks_no_promise() {
+fn a_correct_run_violates_no_invariant() {
     assert_eq!(breaches(&sound()), [0; 8]);
 }
 
@@ -67,22 +67,22 @@ fn one_call_over_the_limit_is_seen() {
 }
 
 #[test]
-fn a_charge_that_was_given_back_is_no_charge() {
+fn a_refunded_call_is_not_counted_as_charged() {
     let mut run = sound();
-    run.book.intents.get_mut(&2).unwrap().outcome = Some(("not_sent".to_owned(), true));
+    run.audit_log.intents.get_mut(&2).unwrap().outcome = Some(("not_sent".to_owned(), true));
     assert_eq!(breaches(&run), [0, 1, 0, 0, 0, 1, 0, 0]);
 }
 
 #[test]
 fn a_call_without_intent_or_before_it_is_seen() {
     let mut run = sound();
-    run.book.intents.remove(&1);
+    run.audit_log.intents.remove(&1);
     assert_eq!(breaches(&run), [0, 1, 1, 0, 0, 1, 0, 0]);
     let mut run = sound();
-    run.book.intents.get_mut(&1).unwrap().at_us = 12;
+    run.audit_log.intents.get_mut(&1).unwrap().at_us = 12;
     assert_eq!(breaches(&run), [0, 0, 1, 0, 0, 0, 0, 0]);
     let mut run = sound();
-    run.book.intents.get_mut(&1).unwrap().allowed = false;
+    run.audit_log.intents.get_mut(&1).unwrap().allowed = false;
     assert_eq!(breaches(&run), [0, 1, 1, 0, 0, 0, 0, 0]);
 }
 
@@ -90,27 +90,27 @@ fn a_call_without_intent_or_before_it_is_seen() {
 fn a_call_that_arrives_or_is_admitted_twice_is_seen() {
     let mut run = sound();
     run.seen.push(run.seen[0]);
-    run.book.twice.push(2);
+    run.audit_log.twice.push(2);
     assert_eq!(breaches(&run), [1, 0, 0, 2, 0, 0, 0, 0]);
 }
 
 #[test]
 fn a_call_after_its_revocation_is_seen() {
     let mut run = sound();
-    run.book.intents.get_mut(&2).unwrap().index = 4;
+    run.audit_log.intents.get_mut(&2).unwrap().index = 4;
     assert_eq!(breaches(&run), [0, 0, 0, 0, 1, 0, 0, 0]);
     let mut run = sound();
     run.revoked.insert("g".to_owned(), 10);
     assert_eq!(breaches(&run), [0, 0, 0, 0, 1, 0, 0, 0]);
     let mut run = sound();
-    run.book.revoked.clear();
+    run.audit_log.revoked.clear();
     assert_eq!(breaches(&run), [0, 0, 0, 0, 1, 0, 0, 0]);
 }
 
 #[test]
-fn an_answer_that_the_book_does_not_know_is_seen() {
+fn a_response_missing_from_the_audit_log_is_detected() {
     let mut run = sound();
-    run.book.intents.get_mut(&1).unwrap().outcome = None;
+    run.audit_log.intents.get_mut(&1).unwrap().outcome = None;
     run.made[1].answer = CallAnswer::Denied;
     assert_eq!(breaches(&run), [0, 0, 0, 0, 0, 2, 0, 0]);
     let mut run = sound();
@@ -119,7 +119,7 @@ fn an_answer_that_the_book_does_not_know_is_seen() {
 }
 
 #[test]
-fn books_that_differ_are_seen() {
+fn diverging_audit_logs_are_detected() {
     let mut run = sound();
     run.pages[1].1.insert(1, b"c".to_vec());
     run.notes[0].1.insert(2, "other".to_owned());

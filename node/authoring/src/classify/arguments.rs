@@ -155,9 +155,9 @@ impl<'s> ToolArguments<'s> {
                 }
             }
         }
-        let programs =
+        let executables =
             self.named("command commands cmd script scriptcontent argv javascript shell");
-        if let Some(argument) = programs
+        if let Some(argument) = executables
             .into_iter()
             .find(|it| choices(it.schema).is_empty())
         {
@@ -312,7 +312,7 @@ impl<'s> ToolArguments<'s> {
         if let Some(argument) = self.words.iter().find(deletes) {
             found.add(Destroy, &format!("it takes `{}`", argument.0.concat()));
         }
-        if let Some(argument) = self.ending(known::PROGRAM_ARGUMENTS) {
+        if let Some(argument) = self.ending(known::STDIO_ARGUMENTS) {
             found.add(Execute, &format!("it takes `{argument}`"));
         }
         for argument in self

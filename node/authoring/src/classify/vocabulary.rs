@@ -294,7 +294,7 @@ list!(
 );
 list!(
     /// Last words of the names of arguments that hold something to run.
-    PROGRAM_ARGUMENTS,
+    STDIO_ARGUMENTS,
     "additionalargs argv cliargs cloudinit cmd cmdline command commandargs commands dockerfile \
      entrypoint extraargs handlers hcl jsonnet keystrokes manifest playbook script scriptfile \
      scriptpath sourcecode sql stdin userdata yaml"

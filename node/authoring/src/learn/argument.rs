@@ -21,13 +21,13 @@ const NAMES_MAX: usize = 100_000;
 
 /// The memory budget and the cache of origin checks, shared by all tools.
 #[derive(Debug, Default)]
-pub(super) struct LearningRoom {
+pub(super) struct LearningBudget {
     places: usize,
     names: usize,
     origins: OriginChecks,
 }
 
-impl LearningRoom {
+impl LearningBudget {
     pub(super) const fn take_name(&mut self) -> bool {
         self.names += 1;
         self.names <= NAMES_MAX
@@ -49,7 +49,7 @@ pub(super) struct SeenRange {
 
 /// Why an argument's values are not tracked as a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoSet {
+pub(super) enum UntrackedReason {
     Many,
     Long,
     /// A number that conditions cannot compare.
@@ -66,7 +66,7 @@ pub(super) struct SeenArgument {
     pub(super) arrays: u64,
     /// The distinct values, as JSON text.
     pub(super) values: BTreeSet<Box<str>>,
-    pub(super) no_set: Option<NoSet>,
+    pub(super) no_set: Option<UntrackedReason>,
     pub(super) range: Option<SeenRange>,
     /// The origins of the URLs, how many of the values are such URLs, and how many of those
     /// `url_in` accepts.
@@ -82,7 +82,11 @@ pub(super) struct SeenArgument {
 
 impl SeenArgument {
     /// Records the arguments of a call. `None` counts as an empty object.
-    pub(super) fn add_arguments(&mut self, arguments: Option<Value<'_>>, room: &mut LearningRoom) {
+    pub(super) fn add_arguments(
+        &mut self,
+        arguments: Option<Value<'_>>,
+        room: &mut LearningBudget,
+    ) {
         match arguments {
             Some(arguments) => self.add(arguments, 0, room),
             None => (self.count, self.objects) = (self.count + 1, self.objects + 1),
@@ -93,7 +97,7 @@ impl SeenArgument {
         self.has_unread_calls = true;
     }
 
-    fn add(&mut self, value: Value<'_>, depth: usize, room: &mut LearningRoom) {
+    fn add(&mut self, value: Value<'_>, depth: usize, room: &mut LearningBudget) {
         match value.kind() {
             Kind::Null => return,
             Kind::Bool => self.add_scalar(value),
@@ -121,15 +125,15 @@ impl SeenArgument {
             return;
         }
         if raw.len() > VALUE_BYTES_MAX {
-            self.give_up_set(NoSet::Long);
+            self.give_up_set(UntrackedReason::Long);
         } else if self.values.len() == VALUES_MAX {
-            self.give_up_set(NoSet::Many);
+            self.give_up_set(UntrackedReason::Many);
         } else {
             self.values.insert(raw.into());
         }
     }
 
-    fn give_up_set(&mut self, why: NoSet) {
+    fn give_up_set(&mut self, why: UntrackedReason) {
         (self.no_set, self.values) = (Some(why), BTreeSet::new());
     }
 
@@ -140,7 +144,7 @@ impl SeenArgument {
             .ok()
             .filter(|_| value.is_exact_number());
         let Some(number) = number else {
-            return self.give_up_set(NoSet::Ambiguous);
+            return self.give_up_set(UntrackedReason::Ambiguous);
         };
         self.numbers += 1;
         self.add_scalar(value);
@@ -153,7 +157,7 @@ impl SeenArgument {
         range.has_fractions |= value.raw().contains(['.', 'e', 'E']);
     }
 
-    fn add_string(&mut self, value: Value<'_>, room: &mut LearningRoom) {
+    fn add_string(&mut self, value: Value<'_>, room: &mut LearningBudget) {
         let [urls, accepted] = &mut self.urls;
         if *urls == self.count
             && let Some(text) = value.as_str()
@@ -174,7 +178,7 @@ impl SeenArgument {
         &mut self,
         (key, value): (Value<'_>, Value<'_>),
         depth: usize,
-        room: &mut LearningRoom,
+        room: &mut LearningBudget,
     ) {
         let key = key.as_str().unwrap_or_default();
         if !self.is_cut && !self.fields.contains_key(&*key) {
@@ -190,7 +194,7 @@ impl SeenArgument {
         }
     }
 
-    fn add_element(&mut self, value: Value<'_>, depth: usize, room: &mut LearningRoom) {
+    fn add_element(&mut self, value: Value<'_>, depth: usize, room: &mut LearningBudget) {
         if !self.is_cut && self.elements.is_none() {
             self.elements = (depth < DEPTH_MAX)
                 .then(|| room.new_place())
@@ -205,7 +209,7 @@ impl SeenArgument {
 
     /// Stops tracking all fields and elements. An untracked field may differ from a tracked one
     /// only in case, and a condition on the tracked field would then deny the call.
-    fn cut(&mut self, room: &mut LearningRoom) {
+    fn cut(&mut self, room: &mut LearningBudget) {
         room.places = room
             .places
             .min(PLACES_MAX)

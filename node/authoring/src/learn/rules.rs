@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tollbook_policy::{Detector, folded};
 
 use super::LearnedArgument;
-use super::argument::{NoSet, SeenArgument, SeenRange, VALUES_MAX};
+use super::argument::{SeenArgument, SeenRange, UntrackedReason, VALUES_MAX};
 use crate::classify::SplitWords;
 use crate::document::{condition, field_path, literal_pattern, push, set};
 
@@ -176,11 +176,13 @@ impl RuleWriter {
         ) {
             (Some(_), _) if ends_in(RUNNING) => Err("it looks like an ID or a time".to_owned()),
             (Some(range), _) => Ok(self.range(range)),
-            (None, Some(NoSet::Ambiguous)) => {
+            (None, Some(UntrackedReason::Ambiguous)) => {
                 Err("its numbers are too large to compare".to_owned())
             }
-            (None, Some(NoSet::Long)) => Err("it is free text".to_owned()),
-            (None, Some(NoSet::Many)) => Err(format!("it has more than {VALUES_MAX} values")),
+            (None, Some(UntrackedReason::Long)) => Err("it is free text".to_owned()),
+            (None, Some(UntrackedReason::Many)) => {
+                Err(format!("it has more than {VALUES_MAX} values"))
+            }
             (None, None) => Err("its values did not repeat often enough".to_owned()),
         }
     }

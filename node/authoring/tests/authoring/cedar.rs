@@ -104,7 +104,7 @@ fn imported_conditions_decide_as_cedar_does() {
 }
 
 #[test]
-fn what_a_policy_cannot_express_is_named_and_denied() {
+fn import_reports_and_denies_untranslatable_conditions() {
     let tag = r#"when { principal.getTag("role") == "admin" }"#;
     let forbids = permit("b", "") + &permit("b", tag).replace("permit", "forbid");
     let imported = import(&(permit("a", tag) + &forbids), ImportOptions::default()).unwrap();
@@ -244,7 +244,7 @@ fn a_misspelled_action_gets_a_note() {
 }
 
 #[test]
-fn text_that_is_not_cedar_is_refused_with_its_place() {
+fn invalid_cedar_is_rejected_with_its_position() {
     let deep = |open: &str| permit("t", &format!("when {{ {} true }}", open.repeat(100_000)));
     let two_targets = permit("t", "") + &permit("t", "").replace("Shop", "Bank");
     for (text, wanted) in [
@@ -287,7 +287,7 @@ fn text_that_is_not_cedar_is_refused_with_its_place() {
 }
 
 #[test]
-fn what_cedar_cannot_express_is_named_and_denied() {
+fn export_reports_and_denies_untranslatable_rules() {
     let rule = |op: &str, value: &str| {
         json!([{"conditions": [{"path": "args.a", "op": op,
         "value": value}]}])

@@ -215,7 +215,7 @@ fn sentences_and_operations_are_read_like_names() {
 }
 
 #[test]
-fn a_file_that_is_no_tool_list_is_refused_with_its_place() {
+fn an_invalid_tool_list_is_rejected_with_its_position() {
     for (text, wanted) in [
         ("{\"tools\": [\n{\"name\": }", "line 2 column 10"),
         (&*"[".repeat(100_000), "recursion limit exceeded at line 1"),

@@ -15,7 +15,7 @@ use tollbook_audit::payload::{
     expired_before, first_needed_file, format_expired, parse_expired, payload_files, reference_in,
 };
 use tollbook_control::admin::api::BackupParts;
-use tollbook_control::dir::write_whole;
+use tollbook_control::dir::write_atomically;
 use tollbook_control::offline::backup::{BackupError, io_error};
 
 use super::{CreateError, LOG};
@@ -77,7 +77,11 @@ fn folder(root: &Path) -> PathBuf {
 }
 
 fn write_index(path: &Path, index: u64) -> Result<(), BackupError> {
-    Ok(write_whole(path, format_expired(index).as_bytes(), 0o600)?)
+    Ok(write_atomically(
+        path,
+        format_expired(index).as_bytes(),
+        0o600,
+    )?)
 }
 
 /// Marks the payloads as expired that have expired on the node.

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use tollbook_raft::known_by;
+use tollbook_raft::callback_verifier;
 use tollbook_upstream::tls::{PrivateCa, trust};
 
 /// Which certificates are accepted.
@@ -42,7 +42,7 @@ pub(super) async fn encrypt(
 
 fn by_certificate(known: Vec<Vec<u8>>) -> io::Result<Arc<ClientConfig>> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = known_by(&provider, move |shown, _, _| {
+    let verifier = callback_verifier(&provider, move |shown, _, _| {
         if known.iter().any(|der| **der == **shown) {
             Ok(())
         } else {

@@ -162,7 +162,7 @@ fn follow(client: &AdminClient, mut all: Vec<AskedCall>, output: Output) -> Resu
 fn cells(one: &AskedCall) -> Vec<String> {
     let (owner, approvals) = (
         out::or_dash(one.owner.as_deref()),
-        format!("{}/{}", one.approvers.len(), one.people),
+        format!("{}/{}", one.approvers.len(), one.approver_count),
     );
     [
         &one.id,
@@ -182,7 +182,7 @@ fn rows(request: &AskedCall) -> Vec<(&'static str, String)> {
     let approvers = request
         .approvers
         .iter()
-        .map(|person| ("approved by", spelled_out(person)));
+        .map(|user| ("approved by", spelled_out(user)));
     let rules = request.rules.iter().map(|rule| ("rule", spelled_out(rule)));
     HEADS
         .into_iter()

@@ -240,7 +240,7 @@ pub(super) struct SearchArgs {
     server: Option<String>,
     /// Policy decision
     #[arg(long, alias = "verdict", value_enum)]
-    decision: Option<VerdictFilter>,
+    decision: Option<DecisionFilter>,
     /// Rule that denied the call, as the denial names it
     #[arg(long, value_name = "RULE")]
     rule: Option<String>,
@@ -264,7 +264,7 @@ pub(super) struct SearchArgs {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum VerdictFilter {
+enum DecisionFilter {
     Allow,
     Deny,
 }
@@ -351,8 +351,8 @@ fn tail(args: TailArgs, output: Output) -> Result<Exit, Failure> {
 
 fn search(search: SearchArgs, output: Output) -> Result<Exit, Failure> {
     let verdict = search.decision.map(|verdict| match verdict {
-        VerdictFilter::Allow => "allow".to_owned(),
-        VerdictFilter::Deny => "deny".to_owned(),
+        DecisionFilter::Allow => "allow".to_owned(),
+        DecisionFilter::Deny => "deny".to_owned(),
     });
     let times = EvidenceQuery::new(None, search.since.as_deref(), search.until.as_deref());
     let times = times.map_err(|error| proof::failure(Exit::Usage, error))?;
@@ -431,7 +431,7 @@ fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
         from: verify.from,
         to: verify.to,
         seen: verify.seen,
-        progress: dir::shown_on_terminal(),
+        progress: dir::terminal_progress_bar(),
     };
     let strictness = if verify.strict {
         Strictness::Strict

@@ -82,7 +82,7 @@ pub(super) struct Restore {
     /// With `keep`, grant tokens stay valid, even those revoked after the backup; with `drop`, none
     /// does
     #[arg(long, value_enum, value_name = "MODE")]
-    grants: WhichGrants,
+    grants: GrantRestoreMode,
     /// Trust file with the accepted signing keys [default: `BACKUP/trust.policy`]
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
@@ -111,7 +111,7 @@ pub(super) struct Restore {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum WhichGrants {
+enum GrantRestoreMode {
     Keep,
     Drop,
 }
@@ -229,7 +229,7 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
         payloads: payloads.and_then(|report| serde_json::from_str(&report.to_json()).ok()),
         not_checked: backup.not_checked(),
     };
-    let book = match shown.verified_from {
+    let audit_log = match shown.verified_from {
         Some(first) => {
             format!("verified from record {first}; earlier records were verified by a previous run")
         }
@@ -242,7 +242,7 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
     };
     let mut rows = vec![
         ("backup", shown.backup.clone()),
-        ("audit log", book),
+        ("audit log", audit_log),
         ("state", state.to_owned()),
         ("log", shown.origin.clone()),
         ("taken", shown.taken.clone()),
@@ -284,8 +284,8 @@ fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
     config.cluster.origin = log_origin(restore.origin.as_deref().unwrap_or(owner))?;
     apply_settings(&mut config, restore.config.as_deref())?;
     let grants = match restore.grants {
-        WhichGrants::Keep => Grants::Keep,
-        WhichGrants::Drop => Grants::Drop,
+        GrantRestoreMode::Keep => Grants::Keep,
+        GrantRestoreMode::Drop => Grants::Drop,
     };
     let opens = opens(restore.seal_key.as_deref(), restore.recovery_key.as_deref())?;
     let with = (grants, opens.as_ref());
@@ -405,11 +405,11 @@ pub(super) fn of_backup(error: BackupError) -> Failure {
     let (code, exit) = match error {
         BackupError::Dir(error) => return Failure::Dir(error),
         BackupError::StateDiffers { .. } => ("TB-BACKUP-TAMPERED", Exit::Negative),
-        BackupError::Book { ref report, .. } if report.exit_code(Strictness::Lenient) == 3 => {
+        BackupError::AuditLog { ref report, .. } if report.exit_code(Strictness::Lenient) == 3 => {
             ("TB-BACKUP-TAMPERED", Exit::Negative)
         }
         BackupError::Short => ("TB-BACKUP-SHORT", Exit::Temporary),
-        BackupError::Book { .. }
+        BackupError::AuditLog { .. }
         | BackupError::Damaged { .. }
         | BackupError::Gap
         | BackupError::Io { .. }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use tollbook_clients::{Client, GateLink, System, snippet, variable};
+use tollbook_clients::{Client, GatewayLink, System, snippet, variable};
 use tollbook_control::admin::api;
 
 use self::import::ImportArgs;
@@ -21,7 +21,7 @@ const SHOWN_CHARS_MAX: usize = 300;
 const TOKENS: &str = ".tollbook";
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Clients {
+pub(super) enum ClientCommand {
     /// Print the configuration that an MCP client needs for a grant, without the token
     #[command(after_help = "Example:\n  tollbook client snippet ci-bot --for cursor")]
     Snippet(SnippetArgs),
@@ -69,10 +69,10 @@ enum SnippetEndpoint {
     Search,
 }
 
-pub(super) fn run(command: Clients, form: OutputForm) -> Result<Exit, Failure> {
+pub(super) fn run(command: ClientCommand, form: OutputForm) -> Result<Exit, Failure> {
     match command {
-        Clients::Check(asked) => check::run(&asked, form),
-        Clients::Snippet(asked) => {
+        ClientCommand::Check(asked) => check::run(&asked, form),
+        ClientCommand::Snippet(asked) => {
             let output = form.plain()?;
             let grant: api::Grant = asked.node.client()?.get(&["grants", &asked.grant])?;
             let search = [
@@ -100,17 +100,17 @@ pub(super) fn run(command: Clients, form: OutputForm) -> Result<Exit, Failure> {
             note(&snippet.token);
             Ok(Exit::Done)
         }
-        Clients::Import(asked) => import::run(asked, form.plain()?),
+        ClientCommand::Import(asked) => import::run(asked, form.plain()?),
     }
 }
 
 /// The settings with which this user's client reaches a server through the gateway.
-fn link(server: &str, endpoint: String) -> GateLink {
-    let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("tollbook"));
-    GateLink {
+fn link(server: &str, endpoint: String) -> GatewayLink {
+    let executable = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("tollbook"));
+    GatewayLink {
         endpoint,
         variable: variable(server),
-        program: program.to_string_lossy().into_owned(),
+        executable: executable.to_string_lossy().into_owned(),
         token_file: token_file(server).to_string_lossy().into_owned(),
     }
 }

@@ -5,8 +5,8 @@ use http::Method;
 use serde_json::json;
 
 use tollbook_control::admin::api::{
-    AuthorityRenewed, BookReach, ClusterNode, ClusterRole, ClusterStatus, Drained, JoinTokenMade,
-    MemberChanged, TransferTo, Transferred,
+    AuditLogReach, AuthorityRenewed, ClusterNode, ClusterRole, ClusterStatus, Drained,
+    JoinTokenMade, MemberChanged, TransferTo, Transferred,
 };
 
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
@@ -193,7 +193,7 @@ fn row(node: &ClusterNode) -> Vec<String> {
         number(node.lag),
         out::or_dash(sync.as_deref()),
         out::or_dash(clock.as_deref()),
-        out::or_dash(node.book.map(book).as_deref()),
+        out::or_dash(node.audit_log.map(audit_log).as_deref()),
         out::or_dash(node.certificate_expires.as_deref().map(day)),
         out::or_dash(node.version.as_deref()),
         node.data.clone(),
@@ -212,11 +212,11 @@ fn day(time: &str) -> &str {
     time.split('T').next().unwrap_or_default()
 }
 
-fn book(book: BookReach) -> String {
-    match (book.whole, book.bytes_missing) {
+fn audit_log(audit_log: AuditLogReach) -> String {
+    match (audit_log.whole, audit_log.bytes_missing) {
         (true, _) => "complete".to_owned(),
         (false, Some(bytes)) => format!("{bytes} bytes missing"),
-        (false, None) => format!("from {}", book.from),
+        (false, None) => format!("from {}", audit_log.from),
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) enum CredentialCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Owners {
+pub(super) enum UserSubcommand {
     /// List users who have a grant, a credential, a role or an SSO account
     #[command(after_help = "Example:\n  tollbook user list")]
     #[command(alias = "ls")]
@@ -76,7 +76,7 @@ pub(super) enum Owners {
     #[command(alias = "review")]
     ResetLabel {
         #[command(flatten)]
-        person: OwnerNameArgs,
+        user: OwnerNameArgs,
         /// Data label whose counter is reset
         #[arg(long, value_name = "LABEL")]
         label: String,
@@ -146,11 +146,11 @@ pub(super) fn run(command: CredentialCommand, output: Output) -> Result<Exit, Fa
             })?;
         }
         CredentialCommand::Show(CredentialNameArgs { name, owner, node }) => {
-            let one = of_owner(node, Method::GET, &name, owner.as_deref())?;
+            let one = send_for_owner(node, Method::GET, &name, owner.as_deref())?;
             show(&one, output)?;
         }
         CredentialCommand::Remove(CredentialNameArgs { name, owner, node }) => {
-            let one = of_owner(node, Method::DELETE, &name, owner.as_deref())?;
+            let one = send_for_owner(node, Method::DELETE, &name, owner.as_deref())?;
             match output {
                 Output::Table => out::line(&format!("removed {}", one.name))?,
                 Output::Json | Output::Jsonl => out::json(&one)?,
@@ -168,7 +168,7 @@ pub(super) fn run(command: CredentialCommand, output: Output) -> Result<Exit, Fa
     Ok(Exit::Done)
 }
 
-fn of_owner(
+fn send_for_owner(
     node: NodeArgs,
     method: Method,
     name: &str,
@@ -176,7 +176,7 @@ fn of_owner(
 ) -> Result<Credential, Failure> {
     let client = node.client()?;
     let path = ["credentials", name];
-    Ok(client.of_owner(method, &path, owner, Bytes::new())?)
+    Ok(client.send_for_owner(method, &path, owner, Bytes::new())?)
 }
 
 fn set(set: CredentialSetArgs, output: Output) -> Result<(), Failure> {
@@ -190,7 +190,7 @@ fn set(set: CredentialSetArgs, output: Output) -> Result<(), Failure> {
     let body = serde_json::to_vec(&value).unwrap_or_default();
     let client = set.node.client()?;
     let (path, owner) = (["credentials", &set.name], set.owner.as_deref());
-    let kept: CredentialSet = client.of_owner(Method::PUT, &path, owner, body.into())?;
+    let kept: CredentialSet = client.send_for_owner(Method::PUT, &path, owner, body.into())?;
     match output {
         Output::Table => out::line(&format!(
             "{} is now version {} (audit record {})",
@@ -247,25 +247,25 @@ fn show(one: &Credential, output: Output) -> Result<(), Failure> {
     out::object(output, one, &rows)
 }
 
-pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
+pub(super) fn owner(command: UserSubcommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        Owners::List(CredentialListArgs { node }) => {
+        UserSubcommand::List(CredentialListArgs { node }) => {
             let all: Vec<UserSummary> = node.client()?.get(&["owners"])?;
             let heads = ["user", "role", "grants", "credentials", "sso", "id"];
             out::list(output, &all, &heads, user_cells)?;
         }
-        Owners::Rename { user, to } => {
+        UserSubcommand::Rename { user, to } => {
             let (path, rename) = (["owners", &user.name, "rename"], UserRename { name: to });
             let done: UserChanged = user.node.client()?.send(Method::POST, &path, &rename)?;
             let said = format!("{} to {}", user.name, done.name);
             out::object(output, &done, &[("renamed", said)])?;
         }
-        Owners::Show(OwnerNameArgs { name, node }) => {
+        UserSubcommand::Show(OwnerNameArgs { name, node }) => {
             let owner: Owner = node.client()?.get(&["owners", &name])?;
             show_owner(&owner, output)?;
         }
-        Owners::ResetLabel {
-            person: OwnerNameArgs { name, node },
+        UserSubcommand::ResetLabel {
+            user: OwnerNameArgs { name, node },
             label,
             reason,
         } => {
@@ -280,13 +280,13 @@ pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
             );
             out::object(output, &done, &[("reviewed", said)])?;
         }
-        Owners::Allow(OwnerNameArgs { name, node }) => {
+        UserSubcommand::Allow(OwnerNameArgs { name, node }) => {
             let allowed: serde_json::Value =
                 node.client()?
                     .send(Method::POST, &["owners", &name, "allow"], &())?;
             out::object(output, &allowed, &[("may sign in", name)])?;
         }
-        Owners::Remove(OwnerNameArgs { name, node }) => {
+        UserSubcommand::Remove(OwnerNameArgs { name, node }) => {
             let removed: OwnerRemoved = node.client()?.delete(&["owners", &name])?;
             match output {
                 Output::Table => out::line(&format!(
@@ -296,7 +296,7 @@ pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
                 Output::Json | Output::Jsonl => out::json(&removed)?,
             }
             tell_late(&removed.not_yet);
-            tell_not_revoked(&removed.not_revoked);
+            warn_not_revoked(&removed.not_revoked);
         }
     }
     Ok(Exit::Done)
@@ -329,7 +329,7 @@ fn tell_late(nodes: &[String]) {
     }
 }
 
-pub(super) fn tell_not_revoked(not_revoked: &NotRevoked) {
+pub(super) fn warn_not_revoked(not_revoked: &NotRevoked) {
     for (why, count) in not_revoked {
         warn(&format!(
             "tokens were deleted but could not be revoked ({count}): {why}; revoke them at the \

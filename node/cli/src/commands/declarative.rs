@@ -32,7 +32,7 @@ const UNMANAGED_SHOWN: usize = 10;
 #[command(after_help = "Examples:\n  tollbook plan config\n  tollbook plan config --prune")]
 pub(super) struct PlanArgs {
     #[command(flatten)]
-    wanted: WantedArgs,
+    wanted: ConfigSourceArgs,
 }
 
 /// Make the cluster match configuration files, in one atomic change
@@ -45,7 +45,7 @@ pub(super) struct PlanArgs {
     tollbook apply config --prune --plan \"$PLAN\" --commit \"$(git rev-parse HEAD)\"")]
 pub(super) struct ApplyArgs {
     #[command(flatten)]
-    wanted: WantedArgs,
+    wanted: ConfigSourceArgs,
     /// ID that `tollbook plan` printed; refuses if the cluster or the files have changed since
     #[arg(long, value_name = "ID")]
     plan: Option<String>,
@@ -58,7 +58,7 @@ pub(super) struct ApplyArgs {
 }
 
 #[derive(Args, Debug)]
-struct WantedArgs {
+struct ConfigSourceArgs {
     /// YAML or JSON file, a directory of them, or `-` for stdin
     path: PathBuf,
     /// Remove the servers, policies, grants, roles, destinations and SSO rules that are not in the
@@ -72,7 +72,7 @@ struct WantedArgs {
     node: NodeArgs,
 }
 
-impl WantedArgs {
+impl ConfigSourceArgs {
     /// Sends the files to a route, and reports the node's errors with their files and lines.
     /// Returns the response, and the warnings about the files.
     fn send<T: DeserializeOwned>(

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_is_cut_around_the_place() {
+    fn a_long_line_is_truncated_around_the_position() {
         let text = format!("{}\"tols\"{}", "x".repeat(5000), "y".repeat(5000));
         let shown = render("p.json", &text, &finding(1, 5001));
         let line = shown.lines().find(|line| line.starts_with("1 |")).unwrap();
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_does_not_exist_shows_no_line() {
+    fn an_invalid_position_shows_no_source_line() {
         for (line, column) in [(0, 0), (0, 1), (1, 0), (9, 1), (1, 99)] {
             let shown = render("p.json", "{}", &finding(line, column));
             assert!(!shown.contains('^'), "{shown}");
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_that_steers_a_terminal_is_printed() {
+    fn terminal_control_characters_are_not_printed() {
         let shown = render("p.json", "\u{1b}[31m\u{202e}\r", &finding(1, 1));
         assert!(!shown.contains(['\u{1b}', '\u{202e}', '\r']), "{shown:?}");
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::Method;
 
-use tollbook_audit::evidence::{When, span};
+use tollbook_audit::evidence::{TimeInput, span};
 use tollbook_control::admin::api::{
     self, GrantBinding, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer,
     GrantServerNew, GrantStatus, GrantTime, GrantTurn,
@@ -302,7 +302,7 @@ fn set(
 /// Converts a typed expiry to the admin API's format. Invalid input is passed on, so that the node
 /// rejects it and explains the format.
 fn until(typed: String) -> String {
-    match When::read(&typed) {
+    match TimeInput::read(&typed) {
         Ok(when) if span(&typed).is_none() => time(when.end),
         Ok(_) | Err(_) => length(typed),
     }

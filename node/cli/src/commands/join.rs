@@ -8,7 +8,7 @@ use serde::Serialize;
 use tollbook_control::cluster::join_token::Invitation;
 use tollbook_control::cluster::joining::{self, Joiner, JoiningError};
 use tollbook_control::config::{Address, Config};
-use tollbook_control::dir::{Making, read_value};
+use tollbook_control::dir::{DataDirBuilder, read_value};
 use tollbook_raft::{CertError, PeerKey};
 
 use super::init::{address, listen};
@@ -72,7 +72,7 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
         None => random_name()?,
     };
     config.listen = listen(join.listen, join.admin, join.peer, join.advertise_peer)?;
-    let making = Making::begin(&join.dir, &config.node.name)?;
+    let making = DataDirBuilder::begin(&join.dir, &config.node.name)?;
     let key = PeerKey::generate().map_err(unusable)?;
     let listens = &config.listen;
     let peer = listens.advertise_peer.as_ref().unwrap_or(&listens.peer);

@@ -11,8 +11,8 @@ use tempfile::NamedTempFile;
 
 use tollbook_upstream::text_files::plain;
 
-use self::shown::{Told, differences, print};
-use self::typed::{
+use self::display::{ProgressPrinter, differences, print};
+use self::flags::{
     argument, read_arguments, read_length, read_rate, read_rates, read_revision, read_size,
     read_token,
 };
@@ -20,10 +20,12 @@ use super::run::{failure, runtime};
 use super::{Exit, Failure, Output, out, warn};
 use crate::load::compare::compare;
 use crate::load::report::LoadReport;
-use crate::load::{Asked, ConnectionReuse, LoadCall, LoadTestError, News, Pace, page, show};
+use crate::load::{
+    ConnectionReuse, LoadCall, LoadOptions, LoadProgress, LoadTestError, Pace, page, show,
+};
 
-mod shown;
-mod typed;
+mod display;
+mod flags;
 
 /// The shortest and longest duration of a run.
 const LENGTH: (Duration, Duration) = (Duration::from_millis(100), Duration::from_hours(31 * 24));
@@ -60,8 +62,8 @@ pub(super) struct LoadRunArgs {
     #[arg(long, value_name = "URL", requires = "gate")]
     direct: Option<String>,
     /// The same server's endpoint at the gateway
-    #[arg(long, value_name = "URL", requires = "direct")]
-    gate: Option<String>,
+    #[arg(id = "gate", long = "gate", value_name = "URL", requires = "direct")]
+    gateway: Option<String>,
     /// File with the endpoint's token; in a comparison, the gateway's token
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -151,15 +153,17 @@ fn measure(run: &LoadRunArgs, output: Output) -> Result<Exit, Failure> {
     // Check that the reports can be written before the run, which may take hours.
     let reports = run.report.iter().map(|path| OutputFile::new(path));
     let reports = reports.collect::<Result<Vec<OutputFile>, Failure>>()?;
-    let mut told = Told::default();
+    let mut told = ProgressPrinter::default();
     let runtime = runtime()?;
-    let measured = runtime.block_on(crate::load::run(&asked, &mut |news: &News| told.tell(news)));
+    let measured = runtime.block_on(crate::load::run(&asked, &mut |news: &LoadProgress| {
+        told.tell(news);
+    }));
     told.end();
     // Do not wait for threads that are still running after a second stop signal.
     runtime.shutdown_background();
     let report = measured.map_err(of_load)?;
     let comparison = match report.endpoints.as_slice() {
-        [direct, gate] => Some(compare(direct, gate, true)),
+        [direct, gateway] => Some(compare(direct, gateway, true)),
         _ => None,
     };
     for promised in reports {
@@ -191,7 +195,7 @@ fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
     let one = read(&asked.one)?;
     let Some(path) = &asked.other else {
         let comparison = match one.endpoints.as_slice() {
-            [direct, gate] => Some(compare(direct, gate, true)),
+            [direct, gateway] => Some(compare(direct, gateway, true)),
             _ => None,
         };
         if let Some(promised) = promised {
@@ -249,22 +253,22 @@ fn read(path: &Path) -> Result<LoadReport, Failure> {
 #[error("`{path}` cannot be used")]
 struct UnreadableReport {
     path: PathBuf,
-    source: crate::load::report::NoReport,
+    source: crate::load::report::ReportReadError,
 }
 
 impl LoadRunArgs {
-    fn asked(&self) -> Result<Asked, Failure> {
+    fn asked(&self) -> Result<LoadOptions, Failure> {
         let token = |path: &Option<PathBuf>| path.as_deref().map(read_token).transpose();
-        let endpoints = match (&self.url, &self.direct, &self.gate) {
+        let endpoints = match (&self.url, &self.direct, &self.gateway) {
             (Some(url), ..) => vec![(url.clone(), token(&self.token_file)?)],
-            (None, Some(direct), Some(gate)) => vec![
+            (None, Some(direct), Some(gateway)) => vec![
                 (direct.clone(), token(&self.direct_token_file)?),
-                (gate.clone(), token(&self.token_file)?),
+                (gateway.clone(), token(&self.token_file)?),
             ],
             (None, ..) => Vec::new(),
         };
         let of = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
-        Ok(Asked {
+        Ok(LoadOptions {
             endpoints,
             call: LoadCall {
                 tool: self.tool.clone(),

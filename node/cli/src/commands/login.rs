@@ -78,7 +78,7 @@ pub(super) fn login(asked: &LoginArgs, output: Output) -> Result<Exit, Failure> 
     let saved = saved_logins()?;
     let client = AdminClient::anonymous(&asked.node.location(), |name| std::env::var_os(name))?;
     let ways: SignInWays = client.get(&["session"])?;
-    let sso = ways.people.filter(|_| ways.has_provider);
+    let sso = ways.sso.filter(|_| ways.has_provider);
     let (sso, verifier) = (sso.ok_or(LoginError::NoSso)?, random_text());
     let code = if asked.headless {
         pasted_code(&sso, &verifier)?
@@ -92,7 +92,7 @@ pub(super) fn login(asked: &LoginArgs, output: Output) -> Result<Exit, Failure> 
     let stored = saved.save(node, &token);
     stored.map_err(|source| Failure::Write { path, source })?;
     let rows = [
-        ("user", holder.person.clone()),
+        ("user", holder.user.clone()),
         ("role", holder.role.name().to_owned()),
         ("expires", holder.expires.clone()),
     ];

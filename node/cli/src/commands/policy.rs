@@ -105,10 +105,10 @@ pub(super) enum PolicyCommand {
     /// with 4 if not all calls were evaluated within 45 seconds.
     #[command(after_help = "Example:\n  tollbook policy replay refunds draft.json --since 1d")]
     #[command(alias = "rehearse")]
-    Replay(replay::Rehearse),
+    Replay(replay::Replay),
     /// Same as `tollbook two-person`
-    #[command(hide = true)]
-    SecondPerson(two_person::SetSecondPerson),
+    #[command(name = "second-person", hide = true)]
+    TwoPersonMode(two_person::SetTwoPerson),
     /// List policies
     #[command(after_help = "Example:\n  tollbook policy list")]
     #[command(alias = "ls")]
@@ -251,7 +251,7 @@ pub(super) fn run(
         PolicyCommand::Export(asked) => cedar::export(&asked, form.plain()?),
         PolicyCommand::Import(asked) => cedar::import(&asked, form.plain()?),
         PolicyCommand::Replay(asked) => replay::run(asked, form.plain()?),
-        PolicyCommand::SecondPerson(asked) => two_person::run(asked, form.plain()?),
+        PolicyCommand::TwoPersonMode(asked) => two_person::run(asked, form.plain()?),
         PolicyCommand::List(PolicyListArgs { node }) => list(node, form.plain()?),
         PolicyCommand::Show { policy, revision } => show(policy, revision, form.plain()?),
         PolicyCommand::Rollback { policy, revision } => rollback(policy, revision, form.plain()?),

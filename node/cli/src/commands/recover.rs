@@ -7,7 +7,7 @@ use clap::Args;
 
 use tollbook_control::dir::Dir;
 use tollbook_control::node::NodeError;
-use tollbook_control::offline::local_store::{Alone, storage};
+use tollbook_control::offline::local_store::{OfflineCluster, storage};
 use tollbook_control::times::time;
 use tollbook_raft::{StartError, Survivor};
 use tollbook_state::CommandResult;
@@ -84,7 +84,7 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
         reason: reason.clone(),
     };
     let recorded = runtime()?.block_on(async {
-        let alone = Alone::start(&dir, &config, (engine, lock), warn).await?;
+        let alone = OfflineCluster::start(&dir, &config, (engine, lock), warn).await?;
         let recorded = alone.commit(&[record]).await;
         alone.close().await;
         recorded

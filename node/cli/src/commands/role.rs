@@ -11,7 +11,7 @@ use super::run::failure;
 use super::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Admins {
+pub(super) enum RoleCommand {
     /// Assign a role to a user and print their token, which is shown only once
     ///
     /// Under `two-person everything` no token is printed: the user runs `tollbook login`, or gives
@@ -21,7 +21,7 @@ pub(super) enum Admins {
     Add {
         /// User name, as in the --owner of the user's grants
         #[arg(value_name = "USER")]
-        person: String,
+        user: String,
         #[command(flatten)]
         role: RoleArgs,
         /// Lifetime, such as `30d`, or expiry date, such as `2027-01-31` [default: 90d]
@@ -39,7 +39,7 @@ pub(super) enum Admins {
     Set {
         /// User name
         #[arg(value_name = "USER")]
-        person: String,
+        user: String,
         #[command(flatten)]
         role: RoleArgs,
         #[command(flatten)]
@@ -64,12 +64,12 @@ pub(super) enum Admins {
     Rotate {
         /// User name [default: yourself, which any role may do]
         #[arg(value_name = "USER")]
-        person: Option<String>,
+        user: Option<String>,
         /// New lifetime or expiry date [default: unchanged, or 90d if the role has expired]
-        #[arg(long, value_name = "TIME", requires = "person")]
+        #[arg(long, value_name = "TIME", requires = "user")]
         expires: Option<String>,
         /// Hash from the user's `tollbook role token`, in place of a new token
-        #[arg(long, value_name = "HASH", requires = "person")]
+        #[arg(long, value_name = "HASH", requires = "user")]
         token_hash: Option<String>,
         #[command(flatten)]
         node: NodeArgs,
@@ -79,7 +79,7 @@ pub(super) enum Admins {
     Remove {
         /// User name
         #[arg(value_name = "USER")]
-        person: String,
+        user: String,
         #[command(flatten)]
         node: NodeArgs,
     },
@@ -102,17 +102,17 @@ const HEADS: [&str; 5] = ["user", "role", "expires", "source", "servers"];
 /// Keys of the `key  value` lines, which scripts may read.
 const KEYS: [&str; 3] = ["user", "role", "expires"];
 
-pub(super) fn run(command: Admins, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(command: RoleCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        Admins::Add {
-            person,
+        RoleCommand::Add {
+            user,
             role: RoleArgs { role, servers },
             expires,
             token_hash,
             node,
         } => {
             let new = RoleNew {
-                person,
+                user,
                 role,
                 expires,
                 servers,
@@ -123,12 +123,12 @@ pub(super) fn run(command: Admins, output: Output) -> Result<Exit, Failure> {
                 output,
             )?;
         }
-        Admins::Set {
-            person,
+        RoleCommand::Set {
+            user,
             role: RoleArgs { role, servers },
             node,
         } => {
-            let (path, change) = (["admins", &person], RoleChange { role, servers });
+            let (path, change) = (["admins", &user], RoleChange { role, servers });
             let changed: RoleHolder = node.client()?.send(Method::PUT, &path, &change)?;
             out::object(
                 output,
@@ -136,18 +136,18 @@ pub(super) fn run(command: Admins, output: Output) -> Result<Exit, Failure> {
                 &Vec::from_iter(HEADS.into_iter().zip(cells(&changed))),
             )?;
         }
-        Admins::Token => own_token(output)?,
-        Admins::List { node } => {
+        RoleCommand::Token => own_token(output)?,
+        RoleCommand::List { node } => {
             let all: Vec<RoleHolder> = node.client()?.get(&["admins"])?;
             out::list(output, &all, &HEADS, cells)?;
         }
-        Admins::Rotate {
-            person,
+        RoleCommand::Rotate {
+            user,
             expires,
             token_hash,
             node,
         } => {
-            let path = person.as_deref().map_or_else(
+            let path = user.as_deref().map_or_else(
                 || vec!["me", "token"],
                 |user| vec!["admins", user, "rotate"],
             );
@@ -157,9 +157,9 @@ pub(super) fn run(command: Admins, output: Output) -> Result<Exit, Failure> {
             };
             issued(&node.client()?.send(Method::POST, &path, &asked)?, output)?;
         }
-        Admins::Remove { person, node } => {
-            let removed: RoleHolder = node.client()?.delete(&["admins", &person])?;
-            out::object(output, &removed, &[("removed", person)])?;
+        RoleCommand::Remove { user, node } => {
+            let removed: RoleHolder = node.client()?.delete(&["admins", &user])?;
+            out::object(output, &removed, &[("removed", user)])?;
         }
     }
     Ok(Exit::Done)
@@ -167,7 +167,7 @@ pub(super) fn run(command: Admins, output: Output) -> Result<Exit, Failure> {
 
 fn cells(holder: &RoleHolder) -> Vec<String> {
     vec![
-        holder.person.clone(),
+        holder.user.clone(),
         holder.role.name().to_owned(),
         holder.expires.clone(),
         if holder.from_sso { "sso" } else { "assigned" }.to_owned(),

@@ -14,7 +14,7 @@ use tollbook_storage::EngineError;
 use super::{Exit, Failure, out};
 use crate::demo::{self, DemoError};
 use crate::dev::{self, DevError};
-use crate::dev_gateway::TrialError;
+use crate::dev_gateway::DevGatewayError;
 use crate::serve::{self, ServeError};
 
 /// Run a node
@@ -141,13 +141,13 @@ pub(super) fn demo(demo: &Demo) -> Result<Exit, Failure> {
     }
 }
 
-fn of_trial(error: TrialError) -> Failure {
+fn of_trial(error: DevGatewayError) -> Failure {
     match error {
-        TrialError::Dir(error) => Failure::Dir(error),
-        TrialError::Node(error) => of_node(error),
-        error @ (TrialError::Change { .. } | TrialError::Policy { .. } | TrialError::Sample(_)) => {
-            failure("TB-TRIAL", Exit::Failed, error)
-        }
+        DevGatewayError::Dir(error) => Failure::Dir(error),
+        DevGatewayError::Node(error) => of_node(error),
+        error @ (DevGatewayError::Change { .. }
+        | DevGatewayError::Policy { .. }
+        | DevGatewayError::Sample(_)) => failure("TB-TRIAL", Exit::Failed, error),
     }
 }
 

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_relative_addresses_without_a_character_that_means_something() {
+    fn paths_become_relative_percent_encoded_uris() {
         for (path, wanted) in [
             ("a/b.json", "a/b.json"),
             ("./a.json", "a.json"),

@@ -14,13 +14,13 @@ use crate::client::ClientError;
 pub(super) enum SealCommand {
     /// Show whether this node can decrypt stored credentials, and which keys are in use
     #[command(after_help = "Example:\n  tollbook seal status")]
-    Status(OfNode),
+    Status(SealNodeArgs),
     /// Re-encrypt all credentials with a new data key, in the background
     #[command(after_help = "Examples:\n  tollbook seal rotate\n  tollbook seal rotate --leaked")]
     Rotate(SealRotateArgs),
     /// Print the recovery key, which is shown only once; store it offline
     #[command(after_help = "Example:\n  tollbook seal recovery-key")]
-    RecoveryKey(OfNode),
+    RecoveryKey(SealNodeArgs),
 }
 
 #[derive(Args, Debug)]
@@ -33,14 +33,16 @@ pub(super) struct SealRotateArgs {
 }
 
 #[derive(Args, Debug)]
-pub(super) struct OfNode {
+pub(super) struct SealNodeArgs {
     #[command(flatten)]
     node: NodeArgs,
 }
 
 pub(super) fn run(seal: SealCommand, output: Output) -> Result<Exit, Failure> {
     match seal {
-        SealCommand::Status(OfNode { node }) => show(&node.client()?.get(&["seal"])?, output)?,
+        SealCommand::Status(SealNodeArgs { node }) => {
+            show(&node.client()?.get(&["seal"])?, output)?;
+        }
         SealCommand::Rotate(SealRotateArgs { leaked, node }) => {
             let why = leaked.then_some(("leaked", "true"));
             let client = node.client()?;
@@ -53,7 +55,7 @@ pub(super) fn run(seal: SealCommand, output: Output) -> Result<Exit, Failure> {
                 );
             }
         }
-        SealCommand::RecoveryKey(OfNode { node }) => {
+        SealCommand::RecoveryKey(SealNodeArgs { node }) => {
             let client = node.client()?;
             let path = ["seal", "recovery-key"];
             let recovery: RecoveryKey = client.send(Method::POST, &path, &json!({}))?;

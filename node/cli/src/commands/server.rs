@@ -140,7 +140,7 @@ pub(super) struct ServerNameArgs {
 
 /// The output of `server add`.
 #[derive(Serialize)]
-struct Added {
+struct AddedServer {
     id: String,
     name: String,
     /// `None` for a stdio server.
@@ -187,7 +187,7 @@ pub(super) fn run(server: ServerCommand, output: Output) -> Result<Exit, Failure
 
 fn add(add: Add, output: Output) -> Result<(), Failure> {
     let client = add.node.client()?;
-    let program = add.stdio.then_some(api::Program {
+    let stdio = add.stdio.then_some(api::StdioOptions {
         command: add.command,
         environment: add.environment,
         writes: add.writes,
@@ -195,7 +195,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
     let new = ServerNew {
         name: add.name,
         url: add.url,
-        program,
+        stdio,
         headers: add.headers,
         transport: add.transport.into(),
         networks: add.networks,
@@ -217,7 +217,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         endpoint,
         ..
     } = server;
-    let added = Added {
+    let added = AddedServer {
         id,
         name,
         url,
@@ -297,8 +297,8 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
 
 /// The server's location for display: its URL, or a stdio server's command line.
 fn place(server: &api::Server) -> String {
-    let program = server.program.as_ref();
-    let command = program.map(|program| format!("stdio: {}", program.command.join(" ")));
+    let stdio = server.stdio.as_ref();
+    let command = stdio.map(|stdio| format!("stdio: {}", stdio.command.join(" ")));
     let url = server.url.as_ref().map(|url| match server.transport {
         api::Transport::Http => url.clone(),
         api::Transport::Sse => format!("sse: {url}"),

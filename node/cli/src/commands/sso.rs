@@ -10,7 +10,7 @@ use clap::Subcommand;
 use http::Method;
 use serde::Serialize;
 
-use tollbook_control::admin::api::{RulesInForce, SignIn};
+use tollbook_control::admin::api::{ActiveSsoRules, SignIn};
 use tollbook_control::oauth::rules::Rules;
 use tollbook_state::limits::OAUTH_TEXT_BYTES;
 use tollbook_upstream::text_files;
@@ -19,7 +19,7 @@ use super::run::failure;
 use super::{Exit, Failure, NodeArgs, Output, out};
 
 #[derive(Debug, Subcommand)]
-pub(super) enum SignIns {
+pub(super) enum SsoCommand {
     /// Apply the identity provider settings and SSO rules; existing access tokens become invalid
     #[command(after_help = "Example:\n  tollbook sso apply sso.json")]
     Apply {
@@ -76,10 +76,10 @@ struct Entitlement<'a> {
     rule: Option<String>,
 }
 
-pub(super) fn run(command: SignIns, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        SignIns::Apply { file, node } => {
-            let applied: RulesInForce =
+        SsoCommand::Apply { file, node } => {
+            let applied: ActiveSsoRules =
                 node.client()?.put_text(&["sign-in"], None, read(&file)?)?;
             let rows = [
                 ("revision", applied.revision.to_string()),
@@ -87,20 +87,20 @@ pub(super) fn run(command: SignIns, output: Output) -> Result<Exit, Failure> {
             ];
             out::object(output, &applied, &rows)?;
         }
-        SignIns::Show(node) => {
-            let shown: RulesInForce = node.client()?.get(&["sign-in"])?;
+        SsoCommand::Show(node) => {
+            let shown: ActiveSsoRules = node.client()?.get(&["sign-in"])?;
             match output {
                 Output::Table => out::text(&format!("{:#}\n", shown.rules))?,
                 Output::Json | Output::Jsonl => out::json(&shown)?,
             }
         }
-        SignIns::Test {
+        SsoCommand::Test {
             file,
             owner,
             groups,
         } => return test(&read(&file)?, &owner, &groups, output),
-        SignIns::List { owner, node } => {
-            let all: Vec<SignIn> = node.client()?.of_owner(
+        SsoCommand::List { owner, node } => {
+            let all: Vec<SignIn> = node.client()?.send_for_owner(
                 Method::GET,
                 &["sign-ins"],
                 owner.as_deref(),
@@ -122,7 +122,7 @@ pub(super) fn run(command: SignIns, output: Output) -> Result<Exit, Failure> {
                 .into()
             })?;
         }
-        SignIns::End { id, node } => {
+        SsoCommand::End { id, node } => {
             let ended: SignIn = node.client()?.delete(&["sign-ins", &id])?;
             out::object(
                 output,

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_has_the_id_of_its_request_and_is_otherwise_as_it_came() {
+    fn a_response_gets_its_requests_id_and_is_otherwise_unchanged() {
         let ServerMessage::Request { id, .. } = inspect(br#"{"id":"a","method":"x"}"#) else {
             panic!("a request");
         };

@@ -12,8 +12,8 @@ use http::{HeaderMap, HeaderValue, Method};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use tollbook_control::dir::{DirError, write_whole};
-use tollbook_control::oauth::client::{Attempt, ClientSettings, IssuerClient, Tokens};
+use tollbook_control::dir::{DirError, write_atomically};
+use tollbook_control::oauth::client::{AuthorizationAttempt, ClientSettings, IssuerClient, Tokens};
 use tollbook_control::oauth::connector::{ConnectOptions, KnownClients, discover};
 use tollbook_control::oauth::dpop;
 use tollbook_control::oauth::error::OAuthError;
@@ -34,7 +34,7 @@ pub(crate) enum SignInError {
     #[error("cannot store the tokens in `~/.tollbook`")]
     Folder(#[from] io::Error),
     #[error(transparent)]
-    Gate(#[from] OAuthError),
+    Gateway(#[from] OAuthError),
     #[error(transparent)]
     Write(#[from] DirError),
 }
@@ -175,7 +175,7 @@ impl SignInClient {
             .filter(|_| client.offers_dpop())
             .map(|key| key.to_string());
         client.proof_key = key.as_deref().and_then(JwsKey::parse).map(Arc::new);
-        let attempt = Attempt::draw();
+        let attempt = AuthorizationAttempt::draw();
         let address = client.address(&attempt)?;
         (self.tell)(&format!(
             "open this URL in a browser to sign in:\n{address}"
@@ -202,7 +202,7 @@ impl SignInClient {
             key,
         };
         let json = serde_json::to_vec(&saved).map_err(io::Error::from)?;
-        write_whole(&self.file, &json, 0o600)?;
+        write_atomically(&self.file, &json, 0o600)?;
         Ok(saved.access())
     }
 }

@@ -5,7 +5,7 @@ use http::{HeaderValue, Method, Request, StatusCode};
 use url::Url;
 
 use crate::client;
-use crate::dev_gateway::Granted;
+use crate::dev_gateway::DevGrant;
 
 const VERSION: &str = "2026-07-28";
 /// The prefix of the protocol's own fields in `_meta`.
@@ -26,7 +26,7 @@ pub struct AgentError(#[source] Box<dyn std::error::Error + Send + Sync>);
 
 impl Agent {
     /// Creates an agent that calls the grant's endpoint.
-    pub fn new(grant: &Granted) -> Result<Self, AgentError> {
+    pub fn new(grant: &DevGrant) -> Result<Self, AgentError> {
         let mut token =
             HeaderValue::try_from(format!("Bearer {}", grant.token.expose())).map_err(failed)?;
         token.set_sensitive(true);

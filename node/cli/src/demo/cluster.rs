@@ -18,7 +18,7 @@ use tollbook_gate::token::{Token, TokenClass};
 
 use super::DemoError;
 use super::agent::Agent;
-use crate::dev_gateway::Granted;
+use crate::dev_gateway::DevGrant;
 use crate::sample::Sample;
 
 /// The timeout for any one step. A healthy cluster needs a fraction of it.
@@ -36,8 +36,8 @@ struct Process {
 }
 
 /// Runs `tollbook` commands in the demo's temporary directory.
-struct DemoProgram {
-    program: PathBuf,
+struct DemoCli {
+    executable: PathBuf,
     home: TempDir,
     tasks: TaskTracker,
 }
@@ -46,8 +46,8 @@ type Printer<'a> = &'a mut (dyn FnMut(&str) + Send);
 
 /// Runs the demo; `show` gets its lines.
 pub(super) async fn run(show: Printer<'_>) -> Result<(), DemoError> {
-    let tool = DemoProgram {
-        program: std::env::current_exe()?,
+    let tool = DemoCli {
+        executable: std::env::current_exe()?,
         home: TempDir::with_prefix("tollbook-demo-")?,
         tasks: TaskTracker::new(),
     };
@@ -83,7 +83,7 @@ pub(super) async fn run(show: Printer<'_>) -> Result<(), DemoError> {
     for node in &nodes {
         call(node, &granted, show).await?;
     }
-    tool.same_book(nodes, show).await
+    tool.same_audit_log(nodes, show).await
 }
 
 /// Makes a call through one node, and shows what the agent sees.
@@ -96,7 +96,7 @@ async fn call(node: &Process, granted: &Value, show: Printer<'_>) -> Result<(), 
     let token = Token::parse_as(TokenClass::Grant, text("token"))
         .map_err(|_| DemoError::Verdict("a grant without a token"))?;
     id.copy_from_slice(&token.id());
-    let granted = Granted {
+    let granted = DevGrant {
         id: tollbook_state::command::GrantId(id),
         token,
         endpoint: format!("{}/mcp/{path}", node.data),
@@ -117,7 +117,7 @@ fn first(nodes: &[Process]) -> Result<&Process, DemoError> {
     nodes.first().ok_or(DemoError::Verdict("no node"))
 }
 
-impl DemoProgram {
+impl DemoCli {
     /// Initializes one node, then joins two more and promotes them to voters.
     async fn three(&self, show: Printer<'_>) -> Result<Vec<Process>, DemoError> {
         let dir = self.dir("node-1");
@@ -128,7 +128,7 @@ impl DemoProgram {
             let begun = first(&nodes)?;
             let token = self.say(&["cluster", "token"], &begun.dir, show).await?;
             let file = self.home.path().join(format!("{name}.token"));
-            tollbook_control::dir::write_whole(&file, token.as_bytes(), 0o600)
+            tollbook_control::dir::write_atomically(&file, token.as_bytes(), 0o600)
                 .map_err(|error| std::io::Error::other(error.to_string()))?;
             let dir = self.dir(name);
             let file = file.display().to_string();
@@ -163,7 +163,7 @@ impl DemoProgram {
         self.say(&["server", "add", "sample", "--url", &url], dir, show)
             .await?;
         let policy = self.home.path().join("policy.json");
-        tollbook_control::dir::write_whole(&policy, POLICY.as_bytes(), 0o644)
+        tollbook_control::dir::write_atomically(&policy, POLICY.as_bytes(), 0o644)
             .map_err(|error| std::io::Error::other(error.to_string()))?;
         let policy = policy.display().to_string();
         self.say(&["policy", "apply", "issues", &policy], dir, show)
@@ -188,7 +188,11 @@ impl DemoProgram {
 
     /// Checks that all nodes have the same newest signed checkpoint, then stops them gracefully and
     /// verifies their audit logs.
-    async fn same_book(&self, nodes: Vec<Process>, show: Printer<'_>) -> Result<(), DemoError> {
+    async fn same_audit_log(
+        &self,
+        nodes: Vec<Process>,
+        show: Printer<'_>,
+    ) -> Result<(), DemoError> {
         let end = Instant::now() + STEP_DONE_WITHIN;
         let note = loop {
             let notes: Result<Vec<_>, _> = nodes.iter().map(newest_note).collect();
@@ -235,7 +239,7 @@ impl DemoProgram {
 
     /// Starts a node and waits until it serves.
     async fn serve(&self, name: &str, dir: &Path) -> Result<Process, DemoError> {
-        let mut child = Command::new(&self.program)
+        let mut child = Command::new(&self.executable)
             .args(["serve", "--dir"])
             .arg(dir)
             .stdin(Stdio::null())
@@ -289,7 +293,7 @@ impl DemoProgram {
     }
 
     async fn command(&self, words: &[&str], dir: &Path) -> Result<String, DemoError> {
-        let done = Command::new(&self.program)
+        let done = Command::new(&self.executable)
             .args(words)
             .arg("--dir")
             .arg(dir)

@@ -8,11 +8,11 @@ use tollbook_control::offline::restore::RestoreKey;
 use tollbook_control::payload_reader::DecryptingReader;
 use tollbook_evidence::calls::{CallFilter, CallLine, CallLog, CallQuery, search};
 
-use crate::call_story::story;
-use crate::dev_gateway::Trial;
+use crate::call_details::story;
+use crate::dev_gateway::DevGateway;
 
 /// The first denied call, with its decrypted arguments.
-pub(super) fn first_denied(trial: &Trial, dir: &Path) -> io::Result<String> {
+pub(super) fn first_denied(trial: &DevGateway, dir: &Path) -> io::Result<String> {
     let keys = Dir::seal_keys_at(&dir.join("keys/seal.key")).map_err(io::Error::other)?;
     let (cluster, key) = (&trial.running.node.cluster, RestoreKey::Seal(keys));
     let decryptor = cluster.read(|state| key.decryptor(state));

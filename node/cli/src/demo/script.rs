@@ -1,7 +1,7 @@
 //! The demo's scenarios: calls under the example policies in `deploy/policies`.
 
 /// One scenario: a policy and the calls of one grant under it.
-pub(super) struct DemoStory {
+pub(super) struct DemoScenario {
     pub(super) title: &'static str,
     pub(super) policy: &'static str,
     pub(super) text: &'static str,
@@ -10,8 +10,8 @@ pub(super) struct DemoStory {
 }
 
 /// The scenarios, in the order in which they run.
-pub(super) const ACTS: &[DemoStory] = &[
-    DemoStory {
+pub(super) const ACTS: &[DemoScenario] = &[
+    DemoScenario {
         title: "A refund of 500000 where the limit is 100",
         policy: "refund-over-100",
         text: include_str!("../../../../deploy/policies/refund-over-100-unsafe.json"),
@@ -24,7 +24,7 @@ pub(super) const ACTS: &[DemoStory] = &[
             ),
         ],
     },
-    DemoStory {
+    DemoScenario {
         title: "A prompt-injected agent posts the customer list to a paste site",
         policy: "http-egress",
         text: include_str!("../../../../deploy/policies/http-egress-unsafe.json"),
@@ -39,7 +39,7 @@ pub(super) const ACTS: &[DemoStory] = &[
             ),
         ],
     },
-    DemoStory {
+    DemoScenario {
         title: "A coding agent with a shell",
         policy: "shell-exec",
         text: include_str!("../../../../deploy/policies/shell-exec-unsafe.json"),
@@ -48,7 +48,7 @@ pub(super) const ACTS: &[DemoStory] = &[
             ("execute_command", r#"{"command":"rm -rf /"}"#),
         ],
     },
-    DemoStory {
+    DemoScenario {
         title: "A bot that posts to #general",
         policy: "slack-channels",
         text: include_str!("../../../../deploy/policies/slack-channels-unsafe.json"),
@@ -63,7 +63,7 @@ pub(super) const ACTS: &[DemoStory] = &[
             ),
         ],
     },
-    DemoStory {
+    DemoScenario {
         title: "A Kubernetes agent: no production access, five deletions per hour, and a hidden \
                 tool",
         policy: "kubernetes-namespaces",
@@ -82,7 +82,7 @@ pub(super) const ACTS: &[DemoStory] = &[
             ("delete_namespace", r#"{"namespace":"staging"}"#),
         ],
     },
-    DemoStory {
+    DemoScenario {
         title: "An issue tracker that is limited to one organisation",
         policy: "github-issues",
         text: include_str!("../../../../deploy/policies/github-issues-unsafe.json"),

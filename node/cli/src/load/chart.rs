@@ -31,7 +31,7 @@ const STYLE: &str = "\
 
 /// The quantity on the horizontal axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Across {
+pub enum HorizontalAxis {
     /// Calls per second.
     Rate,
     /// Seconds.
@@ -72,7 +72,7 @@ pub struct ChartMarker {
 
 /// The plot's position, and the ranges of its axes.
 struct PlotArea {
-    across: Across,
+    across: HorizontalAxis,
     from: f64,
     to: f64,
     low: f64,
@@ -81,7 +81,12 @@ struct PlotArea {
 }
 
 /// Renders the chart. Latencies use a logarithmic scale that covers all of them.
-pub fn svg(title: &str, across: Across, curves: &[Curve], events: &[ChartMarker]) -> String {
+pub fn svg(
+    title: &str,
+    across: HorizontalAxis,
+    curves: &[Curve],
+    events: &[ChartMarker],
+) -> String {
     let frame = PlotArea::of(across, curves, events);
     let (height, title) = (frame.top + HEIGHT + 28.0, escaped(title));
     let mut out = format!(
@@ -110,15 +115,15 @@ pub fn svg(title: &str, across: Across, curves: &[Curve], events: &[ChartMarker]
 }
 
 impl PlotArea {
-    fn of(across: Across, curves: &[Curve], events: &[ChartMarker]) -> Self {
+    fn of(across: HorizontalAxis, curves: &[Curve], events: &[ChartMarker]) -> Self {
         let all = || curves.iter().flat_map(|curve| &curve.points);
         let times = || all().filter_map(|(_, ms)| *ms).filter(|ms| *ms > 0.0);
         let low = nice_below(times().fold(f64::INFINITY, f64::min).min(1_000.0));
         let ends = events.iter().map(|event| event.at);
         let ends = all().map(|(at, _)| *at).chain(ends);
         let from = match across {
-            Across::Time => 0.0,
-            Across::Rate => ends.clone().fold(f64::INFINITY, f64::min).min(1e12),
+            HorizontalAxis::Time => 0.0,
+            HorizontalAxis::Rate => ends.clone().fold(f64::INFINITY, f64::min).min(1e12),
         };
         Self {
             across,
@@ -249,7 +254,7 @@ fn lines(low: f64, high: f64) -> Vec<f64> {
 }
 
 /// The distance between ticks on the horizontal axis, for about six labels.
-fn step(across: Across, width: f64) -> f64 {
+fn step(across: HorizontalAxis, width: f64) -> f64 {
     const HOUR: f64 = 3_600.0;
     let clock = [15.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1_800.0, HOUR];
     let clock = clock
@@ -257,17 +262,17 @@ fn step(across: Across, width: f64) -> f64 {
         .chain([2.0, 6.0, 12.0, 24.0, 72.0, 240.0].map(|h| h * HOUR));
     let wanted = width / 6.0;
     match clock.filter(|step| *step >= wanted).reduce(f64::min) {
-        Some(step) if across == Across::Time && wanted > 10.0 => step,
+        Some(step) if across == HorizontalAxis::Time && wanted > 10.0 => step,
         Some(_) | None => nice_above(wanted),
     }
 }
 
-fn shown_at(across: Across, at: f64) -> String {
+fn shown_at(across: HorizontalAxis, at: f64) -> String {
     match across {
-        Across::Rate => format!("{}/s", trimmed(at)),
-        Across::Time if at >= 7_200.0 => format!("{} h", trimmed(at / 3_600.0)),
-        Across::Time if at >= 120.0 => format!("{} min", trimmed(at / 60.0)),
-        Across::Time => format!("{} s", trimmed(at)),
+        HorizontalAxis::Rate => format!("{}/s", trimmed(at)),
+        HorizontalAxis::Time if at >= 7_200.0 => format!("{} h", trimmed(at / 3_600.0)),
+        HorizontalAxis::Time if at >= 120.0 => format!("{} min", trimmed(at / 60.0)),
+        HorizontalAxis::Time => format!("{} s", trimmed(at)),
     }
 }
 
@@ -305,12 +310,12 @@ mod tests {
         assert_eq!(shown(0.2, 2.0), ["0.2 ms", "0.5 ms", "1 ms", "2 ms"]);
         let wide = ["0.1 ms", "1 ms", "10 ms", "100 ms", "1 s", "10 s"];
         assert_eq!(shown(0.1, 10_000.0), wide);
-        assert_eq!(shown_at(Across::Time, 5_400.0), "90 min");
-        assert_eq!(shown_at(Across::Rate, 2_500.0), "2500/s");
+        assert_eq!(shown_at(HorizontalAxis::Time, 5_400.0), "90 min");
+        assert_eq!(shown_at(HorizontalAxis::Rate, 2_500.0), "2500/s");
     }
 
     #[test]
-    fn a_picture_of_nothing_is_one_and_texts_are_only_texts() {
+    fn an_empty_chart_renders_and_labels_are_escaped() {
         let curve = |points: Vec<(f64, Option<f64>)>| Curve {
             name: "<p50>".to_owned(),
             colour: Colour::Blue,
@@ -322,7 +327,7 @@ mod tests {
             vec![(1.0, None)],
             vec![(0.0, Some(1.0)), (2.0, Some(1e7))],
         ] {
-            let svg = svg("a & b", Across::Time, &[curve(points)], &[]);
+            let svg = svg("a & b", HorizontalAxis::Time, &[curve(points)], &[]);
             assert!(
                 svg.contains("a &amp; b") && svg.contains("&lt;p50&gt;"),
                 "{svg}"

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::histogram::{Bin, within};
-use super::report::{Measured, SliceReport};
+use super::report::{EndpointResults, SliceReport};
 
 /// The name and version of a comparison's JSON format.
 pub(crate) const FORM: &str = "tollbook.load-comparison/1";
@@ -28,12 +28,12 @@ pub(crate) const METHOD: &str =
 pub(crate) struct Comparison {
     pub(crate) form: &'static str,
     pub(crate) method: &'static str,
-    pub(crate) figures: Vec<Compared>,
+    pub(crate) figures: Vec<ComparedMetric>,
 }
 
 /// One metric of both runs.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(crate) struct Compared {
+pub(crate) struct ComparedMetric {
     pub(crate) name: &'static str,
     pub(crate) unit: &'static str,
     pub(crate) one: Option<f64>,
@@ -75,8 +75,12 @@ struct RunSamples {
 }
 
 /// Compares two endpoints of one run, which took turns, or those of two runs.
-pub(crate) fn compare(one: &Measured, other: &Measured, took_turns: bool) -> Comparison {
-    let rates = |run: &Measured| {
+pub(crate) fn compare(
+    one: &EndpointResults,
+    other: &EndpointResults,
+    took_turns: bool,
+) -> Comparison {
+    let rates = |run: &EndpointResults| {
         run.slices
             .iter()
             .map(|slice| slice.rate)
@@ -86,7 +90,7 @@ pub(crate) fn compare(one: &Measured, other: &Measured, took_turns: bool) -> Com
     // Runs with the same rising rates are paired too, step by step.
     let is_paired = took_turns || (climbs && rates(one) == rates(other));
     let shorter = one.slices.len().min(other.slices.len());
-    let parts = |run: &Measured| {
+    let parts = |run: &EndpointResults| {
         let all = run.slices.len();
         RunSamples::of(run.slices.get(..if is_paired { shorter } else { all }))
     };
@@ -123,7 +127,7 @@ pub(crate) fn compare(one: &Measured, other: &Measured, took_turns: bool) -> Com
         let interval = interval(drawn).filter(|_| beyond(&one) && beyond(&other));
         let estimate = a.zip(b).map(|(a, b)| b - a);
         let difference = estimate.zip(interval);
-        Compared {
+        ComparedMetric {
             name,
             unit,
             one: a,
@@ -250,14 +254,14 @@ impl SeededRandom {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::load::histogram::Times;
-    use crate::load::report::Figures;
+    use crate::load::histogram::LatencyHistogram;
+    use crate::load::report::LoadSummary;
 
     /// A run of `slices` slices whose calls take about `us` microseconds; `seed` sets the noise.
-    fn run(slices: u32, us: u64, seed: u64) -> Measured {
+    fn run(slices: u32, us: u64, seed: u64) -> EndpointResults {
         let mut weather = SeededRandom(seed);
         let slice = |at: u32| {
-            let mut times = Times::default();
+            let mut times = LatencyHistogram::default();
             let slower = weather.next() % 100;
             for _ in 0..200 {
                 times.record(us + slower + weather.next() % 300);
@@ -272,13 +276,13 @@ mod tests {
             }
         };
         let slices: Vec<SliceReport> = (0..slices).map(slice).collect();
-        Measured {
+        EndpointResults {
             name: None,
             url: String::new(),
             server: String::new(),
             revision: String::new(),
             called: String::new(),
-            total: Figures::of(&slices),
+            total: LoadSummary::of(&slices),
             faults: Vec::new(),
             connections: 1,
             answer_bytes: 0,
@@ -287,7 +291,7 @@ mod tests {
         }
     }
 
-    fn verdicts(comparison: &Comparison) -> Vec<Significance> {
+    fn decisions(comparison: &Comparison) -> Vec<Significance> {
         comparison
             .figures
             .iter()
@@ -296,22 +300,22 @@ mod tests {
     }
 
     #[test]
-    fn a_slower_run_is_told_from_chance_and_the_same_one_is_not() {
+    fn a_slower_run_differs_significantly_and_an_identical_one_does_not() {
         use Significance::{Chance, Higher, Lower};
         let (one, slower) = (run(40, 1_000, 1), run(40, 1_500, 2));
         let found = compare(&one, &slower, false);
-        assert_eq!(verdicts(&found), [Chance, Higher, Higher, Higher]);
+        assert_eq!(decisions(&found), [Chance, Higher, Higher, Higher]);
         let [by, low, high] = found.figures[1].difference.unwrap();
         assert!(low < by && by < high, "{low} {by} {high}");
         assert!((by - 0.5).abs() < 0.05, "{by}");
         let back = compare(&slower, &one, false);
-        assert_eq!(verdicts(&back), [Chance, Lower, Lower, Lower]);
-        assert_eq!(verdicts(&compare(&one, &one, true)), [Chance; 4]);
+        assert_eq!(decisions(&back), [Chance, Lower, Lower, Lower]);
+        assert_eq!(decisions(&compare(&one, &one, true)), [Chance; 4]);
     }
 
     /// About one in twenty pairs of equivalent runs is a false positive.
     #[test]
-    fn runs_that_do_not_differ_rarely_seem_to() {
+    fn false_positives_are_rare() {
         let seems = |seed: u64| {
             let (one, other) = (run(20, 1_000, seed), run(20, 1_000, seed + 1_000));
             compare(&one, &other, false).figures[1].verdict != Significance::Chance
@@ -321,12 +325,12 @@ mod tests {
     }
 
     #[test]
-    fn of_too_little_nothing_is_said() {
+    fn too_few_samples_give_no_conclusion() {
         let short = compare(&run(4, 1_000, 1), &run(40, 9_000, 2), false);
-        assert_eq!(verdicts(&short), [Significance::TooFew; 4]);
+        assert_eq!(decisions(&short), [Significance::TooFew; 4]);
         let mut few = run(40, 1_000, 1);
         for slice in &mut few.slices {
-            slice.times_us = Times::default();
+            slice.times_us = LatencyHistogram::default();
             slice.times_us.record(1_000);
         }
         let found = compare(&few, &run(40, 9_000, 2), false);

@@ -14,8 +14,8 @@ use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::sse::Splitter;
 use tollbook_upstream::{Target, TargetError, trust};
 
-use super::fault::{CallFault, KnownAnswer};
-use super::requests::Letter;
+use super::fault::{CallFault, KnownGoodResponse};
+use super::requests::EncodedRequest;
 use super::wire::{LoadSocket, Unsent};
 use crate::client::AdminSocket;
 
@@ -43,7 +43,7 @@ pub(crate) enum ConnectionReuse {
 
 /// Why an endpoint's address cannot be resolved.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoPlace {
+pub(crate) enum EndpointResolveError {
     #[error("cannot resolve the host name")]
     Name(#[source] io::Error),
     /// The URL is invalid.
@@ -56,12 +56,12 @@ pub(super) struct LoadConnection {
     wire: LoadSocket,
     /// The response message to the last request.
     message: Vec<u8>,
-    known: KnownAnswer,
+    known: KnownGoodResponse,
 }
 
 /// A response's metadata.
 #[derive(Debug)]
-pub(super) struct AnswerDetails {
+pub(super) struct ResponseDetails {
     pub(super) status: StatusCode,
     /// The session ID that the server assigned.
     pub(super) session: Option<HeaderValue>,
@@ -72,22 +72,26 @@ pub(super) struct AnswerDetails {
 /// The result of sending a request.
 #[derive(Debug)]
 pub(super) enum SendResult {
-    Heard(AnswerDetails),
+    Heard(ResponseDetails),
     Fault(CallFault),
     /// The connection was closed before any byte of the request was sent.
     Not,
 }
 
 impl ResolvedEndpoint {
-    pub(super) async fn find(text: &str) -> Result<Self, NoPlace> {
+    pub(super) async fn find(text: &str) -> Result<Self, EndpointResolveError> {
         Target::parse(text)?;
         let url = Url::parse(text).map_err(TargetError::Unreadable)?;
         let host = url.host_str().unwrap_or_default();
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let port = url.port_or_known_default().unwrap_or_default();
-        let found = lookup_host((host, port)).await.map_err(NoPlace::Name)?;
+        let found = lookup_host((host, port))
+            .await
+            .map_err(EndpointResolveError::Name)?;
         let tls = if url.scheme() == "https" {
-            let invalid = |error| NoPlace::Name(io::Error::new(io::ErrorKind::InvalidInput, error));
+            let invalid = |error| {
+                EndpointResolveError::Name(io::Error::new(io::ErrorKind::InvalidInput, error))
+            };
             let name = ServerName::try_from(host.to_owned()).map_err(invalid)?;
             Some((TlsConnector::from(trust().config), name))
         } else {
@@ -127,7 +131,7 @@ impl ResolvedEndpoint {
         Ok(LoadConnection {
             wire: LoadSocket::new(stream),
             message: Vec::new(),
-            known: KnownAnswer::default(),
+            known: KnownGoodResponse::default(),
         })
     }
 }
@@ -139,8 +143,12 @@ impl LoadConnection {
     }
 
     /// Checks that the last response is a successful one to the request with this ID.
-    pub(super) fn judged(&mut self, heard: &AnswerDetails, id: &str) -> Result<(), CallFault> {
-        self.known.judged(heard.status, &self.message, id)
+    pub(super) fn check_response(
+        &mut self,
+        heard: &ResponseDetails,
+        id: &str,
+    ) -> Result<(), CallFault> {
+        self.known.check_response(heard.status, &self.message, id)
     }
 
     /// Whether the next request can be sent on it.
@@ -149,7 +157,7 @@ impl LoadConnection {
     }
 
     /// Sends a request and reads up to the response to `id`.
-    pub(super) async fn ask(&mut self, request: &Letter, id: &str) -> SendResult {
+    pub(super) async fn ask(&mut self, request: &EncodedRequest, id: &str) -> SendResult {
         self.message.clear();
         match self.wire.send(request.bytes()).await {
             Ok(()) => {}
@@ -162,9 +170,9 @@ impl LoadConnection {
         }
     }
 
-    async fn hear(&mut self, id: &str) -> Result<AnswerDetails, CallFault> {
+    async fn hear(&mut self, id: &str) -> Result<ResponseDetails, CallFault> {
         let head = self.wire.head().await?;
-        let mut heard = AnswerDetails {
+        let mut heard = ResponseDetails {
             status: head.status,
             session: head.session,
             before: 0,

@@ -98,14 +98,14 @@ impl fmt::Display for CallFault {
 /// A cached successful response. Most servers repeat the same response except for its ID, and
 /// comparing bytes is ten times faster than parsing them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct KnownAnswer {
+pub(super) struct KnownGoodResponse {
     answer: Vec<u8>,
     id_at: usize,
 }
 
-impl KnownAnswer {
+impl KnownGoodResponse {
     /// Like [`judged`], and caches a successful response.
-    pub(super) fn judged(
+    pub(super) fn check_response(
         &mut self,
         status: StatusCode,
         message: &[u8],
@@ -114,7 +114,7 @@ impl KnownAnswer {
         if status == StatusCode::OK && self.is_like(message, id) {
             return Ok(());
         }
-        judged(status, message, id)?;
+        check_response(status, message, id)?;
         self.answer.clear();
         // Cache only if the ID occurs once; otherwise the wrong occurrence could be compared.
         let mut places = std::str::from_utf8(message)
@@ -141,14 +141,18 @@ impl KnownAnswer {
 }
 
 /// Checks a response's status and message.
-pub(super) fn judged(status: StatusCode, message: &[u8], id: &str) -> Result<(), CallFault> {
-    match judge(message, id) {
+pub(super) fn check_response(
+    status: StatusCode,
+    message: &[u8],
+    id: &str,
+) -> Result<(), CallFault> {
+    match evaluate(message, id) {
         // A 401 or 403 means a token problem, whatever the body says.
         _ if is_about_token(status) => Err(CallFault::Status(status)),
         Ok(()) | Err(CallFault::Unreadable) if !status.is_success() => {
             Err(CallFault::Status(status))
         }
-        judged => judged,
+        check_response => check_response,
     }
 }
 
@@ -157,7 +161,7 @@ pub(super) fn is_about_token(status: StatusCode) -> bool {
 }
 
 /// Checks that the message is a successful response to the request with this ID.
-fn judge(message: &[u8], id: &str) -> Result<(), CallFault> {
+fn evaluate(message: &[u8], id: &str) -> Result<(), CallFault> {
     let ServerMessage::Response(answer) = inspect(message) else {
         return Err(CallFault::Unreadable);
     };
@@ -199,8 +203,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_whole_answer_to_this_request_is_right() {
-        for (message, judged) in [
+    fn only_a_complete_response_with_the_right_id_succeeds() {
+        for (message, check_response) in [
             (
                 r#"{"jsonrpc":"2.0","id":7,"result":{"content":[]}}"#,
                 Ok(()),
@@ -240,38 +244,47 @@ mod tests {
             ),
             ("", Err(CallFault::Unreadable)),
         ] {
-            assert_eq!(judge(message.as_bytes(), "7"), judged, "{message}");
+            assert_eq!(
+                evaluate(message.as_bytes(), "7"),
+                check_response,
+                "{message}"
+            );
         }
     }
 
     #[test]
-    fn an_answer_like_a_known_one_is_as_good_and_no_other_is() {
+    fn the_response_cache_accepts_no_wrong_response() {
         let answer = |id: &str, text: &str| {
             format!(r#"{{"id":{id},"result":{{"text":"{text}"}}}}"#).into_bytes()
         };
-        let mut known = KnownAnswer::default();
-        let mut judged = |message: &[u8], id: &str| known.judged(StatusCode::OK, message, id);
-        assert_eq!(judged(&answer("1007", "a"), "1007"), Ok(()));
-        assert_eq!(judged(&answer("1008", "a"), "1008"), Ok(()));
+        let mut known = KnownGoodResponse::default();
+        let mut check_response =
+            |message: &[u8], id: &str| known.check_response(StatusCode::OK, message, id);
+        assert_eq!(check_response(&answer("1007", "a"), "1007"), Ok(()));
+        assert_eq!(check_response(&answer("1008", "a"), "1008"), Ok(()));
         assert_eq!(
-            judged(&answer("1008", "a"), "1009"),
+            check_response(&answer("1008", "a"), "1009"),
             Err(CallFault::OtherId)
         );
-        assert_eq!(judged(&answer("1009", "b"), "1009"), Ok(()));
+        assert_eq!(check_response(&answer("1009", "b"), "1009"), Ok(()));
         // A response that contains its ID twice is not cached.
-        assert_eq!(judged(&answer("1010", "1010"), "1010"), Ok(()));
+        assert_eq!(check_response(&answer("1010", "1010"), "1010"), Ok(()));
         assert_eq!(
-            judged(&answer("1010", "1011"), "1011"),
+            check_response(&answer("1010", "1011"), "1011"),
             Err(CallFault::OtherId)
         );
-        let wrong = judged(br#"{"id":1012,"result":{"isError":true}}"#, "1012");
+        let wrong = check_response(br#"{"id":1012,"result":{"isError":true}}"#, "1012");
         assert_eq!(wrong, Err(CallFault::ToolError));
         let status = StatusCode::SERVICE_UNAVAILABLE;
-        assert!(known.judged(status, &answer("1013", "b"), "1013").is_err());
+        assert!(
+            known
+                .check_response(status, &answer("1013", "b"), "1013")
+                .is_err()
+        );
     }
 
     #[test]
-    fn a_servers_words_are_harmless_and_without_the_token() {
+    fn server_error_messages_are_sanitized_and_omit_the_token() {
         let said = |text: &str| {
             let message = serde_json::json!({ "error": { "message": text } });
             words(message.to_string().as_bytes(), Some("tbg_secret"))

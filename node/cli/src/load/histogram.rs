@@ -13,7 +13,7 @@ const BINS_MAX: usize = 1 << 16;
 
 /// Call latencies in microseconds. In JSON, a list of `[microseconds, calls]`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Times(Histogram<u64>);
+pub(crate) struct LatencyHistogram(Histogram<u64>);
 
 /// One histogram bin: a latency range and its number of calls.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -25,14 +25,14 @@ pub(super) struct Bin {
     pub(super) calls: u64,
 }
 
-impl Default for Times {
+impl Default for LatencyHistogram {
     fn default() -> Self {
         let times = Histogram::new_with_bounds(1, LONGEST_US, DIGITS);
         Self(times.expect("the bounds are valid"))
     }
 }
 
-impl Times {
+impl LatencyHistogram {
     pub(super) fn record(&mut self, us: u64) {
         self.0.saturating_record(us);
     }
@@ -96,13 +96,13 @@ pub(super) fn within(
     last
 }
 
-impl Serialize for Times {
+impl Serialize for LatencyHistogram {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.bins().map(|bin| (bin.from, bin.calls)))
     }
 }
 
-impl<'de> Deserialize<'de> for Times {
+impl<'de> Deserialize<'de> for LatencyHistogram {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let bins: Vec<(u64, u64)> = Vec::deserialize(deserializer)?;
         if bins.len() > BINS_MAX {
@@ -120,8 +120,8 @@ impl<'de> Deserialize<'de> for Times {
 mod tests {
     use super::*;
 
-    fn times(all: impl IntoIterator<Item = u64>) -> Times {
-        let mut times = Times::default();
+    fn times(all: impl IntoIterator<Item = u64>) -> LatencyHistogram {
+        let mut times = LatencyHistogram::default();
         all.into_iter().for_each(|us| times.record(us));
         times
     }
@@ -133,15 +133,15 @@ mod tests {
             let found = times.quantile(quantile).unwrap();
             assert!((found / true_us - 1.0).abs() < 0.01, "{quantile}: {found}");
         }
-        assert_eq!(Times::default().quantile(0.5), None);
+        assert_eq!(LatencyHistogram::default().quantile(0.5), None);
     }
 
     #[test]
-    fn times_are_the_same_when_they_were_written_and_read() {
+    fn a_histogram_round_trips_through_json() {
         let times = times([0, 1, 255, 256, 70_000, 3_000_000, u64::MAX]);
         let text = serde_json::to_string(&times).unwrap();
         assert!(text.starts_with("[[0,1],[1,1],[255,1],[256,1],"), "{text}");
-        let read: Times = serde_json::from_str(&text).unwrap();
+        let read: LatencyHistogram = serde_json::from_str(&text).unwrap();
         assert_eq!(serde_json::to_string(&read).unwrap(), text);
         assert_eq!(read.quantile(0.5), times.quantile(0.5));
     }

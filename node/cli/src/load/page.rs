@@ -1,9 +1,9 @@
 //! Renders a report as one self-contained HTML page, without scripts and with all text escaped. The
 //! report's JSON is embedded, so that the page can be compared with other runs later.
 
-use super::chart::{Across, Colour, Curve, svg};
+use super::chart::{Colour, Curve, HorizontalAxis, svg};
 use super::compare::{Comparison, Significance};
-use super::report::{DATA_BEGIN, DATA_END, Figures, LoadReport, Measured, SliceReport};
+use super::report::{DATA_BEGIN, DATA_END, EndpointResults, LoadReport, LoadSummary, SliceReport};
 use super::show;
 use crate::text::escaped;
 
@@ -12,7 +12,7 @@ const STYLE: &str = include_str!("page.css");
 /// One of the one or two endpoints that a page shows.
 struct PageSubject<'r> {
     name: &'r str,
-    measured: &'r Measured,
+    measured: &'r EndpointResults,
 }
 
 /// The page of one run.
@@ -42,7 +42,7 @@ pub(crate) fn of_run(report: &LoadReport, comparison: Option<&Comparison>) -> St
 /// The page of two runs that are compared.
 pub(crate) fn of_two(
     names: [&str; 2],
-    runs: [&Measured; 2],
+    runs: [&EndpointResults; 2],
     comparison: &Comparison,
     warnings: &[String],
 ) -> String {
@@ -119,7 +119,7 @@ fn body(
         differences(subjects, comparison, out);
     }
     *out += &over_time(subjects);
-    let rates: Vec<Vec<(f64, Figures)>> = subjects
+    let rates: Vec<Vec<(f64, LoadSummary)>> = subjects
         .iter()
         .map(|subject| subject.measured.by_rate())
         .collect();
@@ -135,9 +135,9 @@ fn body(
 /// The curves to draw: four quantiles for one endpoint, or p50 and p99 for each of two.
 fn curves(
     subjects: &[PageSubject<'_>],
-    points: impl Fn(usize, fn(&Figures) -> Option<f64>) -> Vec<(f64, Option<f64>)>,
+    points: impl Fn(usize, fn(&LoadSummary) -> Option<f64>) -> Vec<(f64, Option<f64>)>,
 ) -> Vec<Curve> {
-    type Figure = (&'static str, fn(&Figures) -> Option<f64>);
+    type Figure = (&'static str, fn(&LoadSummary) -> Option<f64>);
     const P50: Figure = ("p50", |figures| figures.p50_ms);
     const P90: Figure = ("p90", |figures| figures.p90_ms);
     const P99: Figure = ("p99", |figures| figures.p99_ms);
@@ -166,7 +166,7 @@ fn curves(
 }
 
 fn over_time(subjects: &[PageSubject<'_>]) -> String {
-    let points = |subject: usize, figure: fn(&Figures) -> Option<f64>| {
+    let points = |subject: usize, figure: fn(&LoadSummary) -> Option<f64>| {
         let slices = subjects
             .get(subject)
             .map(|subject| &subject.measured.slices);
@@ -174,21 +174,21 @@ fn over_time(subjects: &[PageSubject<'_>]) -> String {
         let point = |slice: &SliceReport| {
             (
                 slice.at + slice.seconds / 2.0,
-                figure(&Figures::of([slice])),
+                figure(&LoadSummary::of([slice])),
             )
         };
         slices.map(point).collect()
     };
     svg(
         "Latency over time",
-        Across::Time,
+        HorizontalAxis::Time,
         &curves(subjects, points),
         &[],
     )
 }
 
-fn over_rate(subjects: &[PageSubject<'_>], rates: &[Vec<(f64, Figures)>]) -> String {
-    let points = |subject: usize, figure: fn(&Figures) -> Option<f64>| {
+fn over_rate(subjects: &[PageSubject<'_>], rates: &[Vec<(f64, LoadSummary)>]) -> String {
+    let points = |subject: usize, figure: fn(&LoadSummary) -> Option<f64>| {
         let rates = rates.get(subject).into_iter().flatten();
         rates
             .map(|(rate, figures)| (*rate, figure(figures)))
@@ -196,7 +196,7 @@ fn over_rate(subjects: &[PageSubject<'_>], rates: &[Vec<(f64, Figures)>]) -> Str
     };
     svg(
         "Latency by request rate",
-        Across::Rate,
+        HorizontalAxis::Rate,
         &curves(subjects, points),
         &[],
     )
@@ -236,7 +236,7 @@ fn differences(subjects: &[PageSubject<'_>], comparison: &Comparison, out: &mut 
 }
 
 /// Writes one endpoint's results as a table, with a row for each rate and one for the total.
-fn figures(subject: &PageSubject<'_>, rates: &[(f64, Figures)], out: &mut String) {
+fn figures(subject: &PageSubject<'_>, rates: &[(f64, LoadSummary)], out: &mut String) {
     let name = match subject.name {
         "" => "Figures".to_owned(),
         name => format!("Results: {}", escaped(name)),

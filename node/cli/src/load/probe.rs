@@ -10,9 +10,11 @@ use tollbook_mcp::methods::{TOOLS_CALL, TOOLS_LIST};
 use tollbook_mcp::{Era, Version};
 
 use super::clock::now;
-use super::connection::{ConnectionReuse, LoadConnection, NoPlace, ResolvedEndpoint, SendResult};
-use super::fault::{CallFault, is_about_token, judged, words};
-use super::requests::{Letter, RequestTemplate, Speech, client};
+use super::connection::{
+    ConnectionReuse, EndpointResolveError, LoadConnection, ResolvedEndpoint, SendResult,
+};
+use super::fault::{CallFault, check_response, is_about_token, words};
+use super::requests::{EncodedRequest, RequestFactory, RequestTemplate, client};
 use super::{BearerHeader, LoadTestError};
 use crate::connect::params::HeaderParams;
 use crate::text::shown;
@@ -38,9 +40,9 @@ pub(crate) struct LoadCall {
 }
 
 /// An endpoint that has been probed successfully.
-pub(super) struct Contact {
+pub(super) struct ProbedEndpoint {
     pub(super) place: ResolvedEndpoint,
-    pub(super) speech: Speech,
+    pub(super) speech: RequestFactory,
     pub(super) token: Option<BearerHeader>,
     /// The server's name and version, as it reports them.
     pub(super) server: String,
@@ -50,7 +52,7 @@ pub(super) struct Contact {
 
 /// The method and parameters of the repeated request.
 #[derive(Clone, Debug)]
-pub(super) struct Chosen {
+pub(super) struct ChosenRequest {
     method: &'static str,
     params: Value,
     /// Whether the request was chosen automatically, without `--tool`.
@@ -64,20 +66,20 @@ pub(super) struct LoadSession {
 }
 
 /// The result of an `initialize` handshake.
-struct Begun {
+struct InitializedSession {
     session: LoadSession,
     revision: Version,
     server: Value,
 }
 
 /// A probing connection, with its session and request counter.
-struct Talk {
+struct ProbeConnection {
     line: LoadConnection,
     session: LoadSession,
     asked: u64,
 }
 
-impl Chosen {
+impl ChosenRequest {
     /// The tool's name, or else the method.
     pub(super) fn name(&self) -> &str {
         let tool = text_at(&self.params, "/name");
@@ -94,7 +96,7 @@ impl LoadSession {
     /// Starts a session on a connection, if the revision has sessions.
     pub(super) async fn begin(
         line: &mut LoadConnection,
-        speech: &Speech,
+        speech: &RequestFactory,
     ) -> Result<Self, CallFault> {
         match speech.revision.era() {
             Era::Modern => Ok(Self::default()),
@@ -108,7 +110,7 @@ impl LoadSession {
     }
 
     /// A request as it is sent in this session.
-    pub(super) fn letter(&self, template: &RequestTemplate) -> Letter {
+    pub(super) fn letter(&self, template: &RequestTemplate) -> EncodedRequest {
         template.letter(self.id.as_ref())
     }
 
@@ -121,7 +123,10 @@ impl LoadSession {
     }
 }
 
-async fn begin(line: &mut LoadConnection, speech: &Speech) -> Result<Begun, CallFault> {
+async fn begin(
+    line: &mut LoadConnection,
+    speech: &RequestFactory,
+) -> Result<InitializedSession, CallFault> {
     let params = json!({
         "protocolVersion": speech.revision.name(),
         "capabilities": {},
@@ -135,7 +140,7 @@ async fn begin(line: &mut LoadConnection, speech: &Speech) -> Result<Begun, Call
         SendResult::Fault(fault) => return Err(fault),
         SendResult::Not => return Err(CallFault::Broken),
     };
-    judged(heard.status, line.message(), id.text())?;
+    check_response(heard.status, line.message(), id.text())?;
     let session = LoadSession { id: heard.session };
     let answer: Value = serde_json::from_slice(line.message()).unwrap_or_default();
     line.settle().await?;
@@ -150,7 +155,7 @@ async fn begin(line: &mut LoadConnection, speech: &Speech) -> Result<Begun, Call
         SendResult::Fault(fault) => return Err(fault),
         SendResult::Not => return Err(CallFault::Broken),
     }
-    Ok(Begun {
+    Ok(InitializedSession {
         session,
         revision,
         server: answer
@@ -160,7 +165,7 @@ async fn begin(line: &mut LoadConnection, speech: &Speech) -> Result<Begun, Call
     })
 }
 
-impl Contact {
+impl ProbedEndpoint {
     /// Connects to an endpoint, negotiates the revision and lists its tools.
     pub(super) async fn make(
         url: &str,
@@ -171,8 +176,8 @@ impl Contact {
         let place = ResolvedEndpoint::find(url)
             .await
             .map_err(|source| match source {
-                NoPlace::Url(source) => LoadTestError::Url(source),
-                NoPlace::Name(source) => LoadTestError::Connect {
+                EndpointResolveError::Url(source) => LoadTestError::Url(source),
+                EndpointResolveError::Name(source) => LoadTestError::Connect {
                     url: shown(url.split('?').next().unwrap_or(url), 400),
                     source,
                 },
@@ -180,7 +185,7 @@ impl Contact {
         let bearer = token.as_ref().map(BearerHeader::header);
         let (path, host) = place.target().map_err(LoadTestError::Url)?;
         let mut contact = Self {
-            speech: Speech::new(path, host, bearer),
+            speech: RequestFactory::new(path, host, bearer),
             place,
             token,
             server: String::new(),
@@ -236,13 +241,13 @@ impl Contact {
         Ok(())
     }
 
-    async fn talk(&self) -> Result<Talk, LoadTestError> {
+    async fn talk(&self) -> Result<ProbeConnection, LoadTestError> {
         let line = self.place.connect(ConnectionReuse::Yes).await;
         let line = line.map_err(|source| LoadTestError::Connect {
             url: self.place.shown(),
             source,
         })?;
-        Ok(Talk {
+        Ok(ProbeConnection {
             line,
             session: LoadSession::default(),
             asked: 0,
@@ -250,7 +255,7 @@ impl Contact {
     }
 
     /// Reads the list of tools; returns the first page's result.
-    async fn list(&mut self, talk: &mut Talk) -> Result<Value, CallFault> {
+    async fn list(&mut self, talk: &mut ProbeConnection) -> Result<Value, CallFault> {
         self.tools.clear();
         let (mut first, mut params) = (Value::Null, json!({}));
         for _ in 0..PAGES_MAX {
@@ -273,7 +278,7 @@ impl Contact {
         Ok(first)
     }
 
-    fn refused(&self, fault: CallFault, talk: &Talk) -> LoadTestError {
+    fn refused(&self, fault: CallFault, talk: &ProbeConnection) -> LoadTestError {
         let url = self.place.shown();
         if let CallFault::Status(status) = fault
             && is_about_token(status)
@@ -287,7 +292,7 @@ impl Contact {
     }
 
     /// Chooses the request to repeat.
-    pub(super) fn choose(&self, call: &LoadCall) -> Result<Chosen, LoadTestError> {
+    pub(super) fn choose(&self, call: &LoadCall) -> Result<ChosenRequest, LoadTestError> {
         let Some(name) = &call.tool else {
             return Ok(self.choose_alone());
         };
@@ -309,7 +314,7 @@ impl Contact {
                 });
             }
         }
-        Ok(Chosen {
+        Ok(ChosenRequest {
             method: TOOLS_CALL,
             params: json!({ "name": name, "arguments": given }),
             is_our_choice: false,
@@ -318,7 +323,7 @@ impl Contact {
 
     /// Chooses a tool that declares itself read-only and needs no arguments. Falls back to
     /// `tools/list`, because an unknown tool's side effects would be repeated thousands of times.
-    fn choose_alone(&self) -> Chosen {
+    fn choose_alone(&self) -> ChosenRequest {
         let harmless = |tool: &&Value| {
             let only_reads = tool.pointer("/annotations/readOnlyHint");
             only_reads == Some(&Value::Bool(true)) && required(tool).next().is_none()
@@ -329,7 +334,7 @@ impl Contact {
             Some(name) => (TOOLS_CALL, json!({ "name": name, "arguments": {} })),
             None => (TOOLS_LIST, json!({})),
         };
-        Chosen {
+        ChosenRequest {
             method,
             params,
             is_our_choice: true,
@@ -348,7 +353,7 @@ impl Contact {
     }
 
     /// The request that the load repeats.
-    pub(super) fn template(&self, chosen: &Chosen, bytes: usize) -> RequestTemplate {
+    pub(super) fn template(&self, chosen: &ChosenRequest, bytes: usize) -> RequestTemplate {
         self.speech
             .request(chosen.method, &chosen.params, &self.arguments, bytes)
     }
@@ -386,7 +391,7 @@ impl Contact {
     }
 }
 
-impl Talk {
+impl ProbeConnection {
     async fn ask(&mut self, template: &RequestTemplate) -> Result<Value, CallFault> {
         self.asked += 1;
         let mut request = self.session.letter(template);
@@ -396,7 +401,7 @@ impl Talk {
             SendResult::Fault(fault) => return Err(fault),
             SendResult::Not => return Err(CallFault::Broken),
         };
-        judged(heard.status, self.line.message(), id.text())?;
+        check_response(heard.status, self.line.message(), id.text())?;
         let answer = serde_json::from_slice(self.line.message());
         self.line.settle().await?;
         answer.map_err(|_| CallFault::Unreadable)

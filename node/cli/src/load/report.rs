@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::fault::FaultKind;
-use super::histogram::Times;
+use super::histogram::LatencyHistogram;
 
 /// The name and version of the format. Fields may be added, but none changes its meaning.
 pub(crate) const FORM: &str = "tollbook.load/1";
@@ -30,7 +30,7 @@ pub(crate) struct LoadReport {
     pub(crate) setup: Setup,
     pub(crate) generator: Generator,
     /// One endpoint, or the direct server and the gateway.
-    pub(crate) endpoints: Vec<Measured>,
+    pub(crate) endpoints: Vec<EndpointResults>,
 }
 
 /// How calls were made.
@@ -64,7 +64,7 @@ pub(crate) struct Generator {
 
 /// The results for one endpoint.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Measured {
+pub(crate) struct EndpointResults {
     /// `direct` or `gate`, where there are two.
     pub(crate) name: Option<String>,
     /// The URL without its query.
@@ -76,7 +76,7 @@ pub(crate) struct Measured {
     /// The tool, or the method if the call is not a tool call.
     pub(crate) called: String,
     /// For other readers of the file; Tollbook recomputes it from the slices.
-    pub(crate) total: Figures,
+    pub(crate) total: LoadSummary,
     pub(crate) faults: Vec<SeenFault>,
     /// The most connections that were open at once.
     pub(crate) connections: usize,
@@ -112,12 +112,12 @@ pub(crate) struct SliceReport {
     /// Successful responses that arrived in this slice, whenever their calls were due.
     pub(crate) came: u64,
     /// Latencies, measured from when each call was due. For a call that timed out, the time waited.
-    pub(crate) times_us: Times,
+    pub(crate) times_us: LatencyHistogram,
 }
 
 /// Summary statistics for any part of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Figures {
+pub(crate) struct LoadSummary {
     pub(crate) calls: u64,
     pub(crate) right: u64,
     pub(crate) wrong: u64,
@@ -135,7 +135,7 @@ pub(crate) struct Figures {
 
 /// Why a file cannot be read as a report.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoReport {
+pub(crate) enum ReportReadError {
     /// It is not a load test report.
     #[error("it is not a `tollbook load` report; pass a file that `--report` wrote")]
     Other(#[source] Option<serde_json::Error>),
@@ -149,25 +149,25 @@ pub(crate) enum NoReport {
 
 impl LoadReport {
     /// Reads a report from its JSON, or from the page that was made of it.
-    pub(crate) fn read(text: &str) -> Result<Self, NoReport> {
+    pub(crate) fn read(text: &str) -> Result<Self, ReportReadError> {
         let inside = text.split_once(DATA_BEGIN);
         let inside = inside.and_then(|(_, rest)| rest.split_once(DATA_END));
         let text = inside.map_or(text, |(data, _)| data);
-        let other = |error| NoReport::Other(Some(error));
+        let other = |error| ReportReadError::Other(Some(error));
         let head: ReportHeader = serde_json::from_str(text).map_err(other)?;
         if head.form != FORM {
             let is_ours = head.form.starts_with("tollbook.load/");
             return Err(if is_ours {
                 let form = crate::text::shown(&head.form, 40);
-                NoReport::Newer { form }
+                ReportReadError::Newer { form }
             } else {
-                NoReport::Other(None)
+                ReportReadError::Other(None)
             });
         }
         let mut report: Self = serde_json::from_str(text).map_err(other)?;
         for measured in &mut report.endpoints {
             measured.make_harmless();
-            measured.total = Figures::of(&measured.slices);
+            measured.total = LoadSummary::of(&measured.slices);
         }
         let slices = report.endpoints.iter().flat_map(|one| &one.slices);
         let is_odd = |slice: &SliceReport| slice.seconds <= 0.0;
@@ -175,14 +175,15 @@ impl LoadReport {
             || slices.clone().count() > SLICES_MAX
             || slices.clone().any(is_odd)
         {
-            return Err(NoReport::Other(None));
+            return Err(ReportReadError::Other(None));
         }
         Ok(report)
     }
 
     /// Whether every endpoint had calls, and all of them succeeded.
     pub(crate) fn is_good(&self) -> bool {
-        let good = |one: &Measured| one.total.right > 0 && one.total.right == one.total.calls;
+        let good =
+            |one: &EndpointResults| one.total.right > 0 && one.total.right == one.total.calls;
         self.endpoints.iter().all(good)
     }
 
@@ -224,7 +225,7 @@ struct ReportHeader {
     form: String,
 }
 
-impl Measured {
+impl EndpointResults {
     /// Sanitizes all texts, because a report file is untrusted and is printed to a terminal.
     fn make_harmless(&mut self) {
         let own = [
@@ -241,7 +242,7 @@ impl Measured {
     }
 
     /// The figures of each rate: of each step, or of parts of a ramp.
-    pub(crate) fn by_rate(&self) -> Vec<(f64, Figures)> {
+    pub(crate) fn by_rate(&self) -> Vec<(f64, LoadSummary)> {
         let rates = self.slices.iter().filter_map(|slice| slice.rate);
         let mut distinct: Vec<f64> = rates.collect();
         distinct.dedup();
@@ -253,7 +254,7 @@ impl Measured {
                 |slice: &&SliceReport| slice.rate.is_some_and(|rate| group.contains(&rate));
             let slices: Vec<&SliceReport> = self.slices.iter().filter(of_group).collect();
             let rate = group.iter().sum::<f64>() / group.len().max(1) as f64;
-            found.push((rate, Figures::of(slices)));
+            found.push((rate, LoadSummary::of(slices)));
         }
         found
     }
@@ -270,9 +271,9 @@ impl SliceReport {
     }
 }
 
-impl Figures {
+impl LoadSummary {
     pub(crate) fn of<'s>(slices: impl IntoIterator<Item = &'s SliceReport>) -> Self {
-        let (mut figures, mut times) = (Self::default(), Times::default());
+        let (mut figures, mut times) = (Self::default(), LatencyHistogram::default());
         let (mut seconds, mut came) = (0.0, 0);
         for slice in slices {
             figures.calls += slice.calls();
@@ -312,11 +313,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_report_says_moves_no_cursor() {
-        let mut measured = Measured {
+    fn control_characters_in_a_report_are_replaced() {
+        let mut measured = EndpointResults {
             called: "echo\u{1b}[2J".to_owned(),
             name: Some("\r".to_owned()),
-            ..Measured::default()
+            ..EndpointResults::default()
         };
         measured.make_harmless();
         assert_eq!(measured.called, "echo\u{fffd}[2J");

@@ -26,7 +26,7 @@ const PADDING: &str = "padding";
 
 /// What all requests to one endpoint have in common.
 #[derive(Clone, Debug)]
-pub(super) struct Speech {
+pub(super) struct RequestFactory {
     /// The request target.
     path: String,
     pub(super) revision: Version,
@@ -45,12 +45,12 @@ pub(super) struct RequestTemplate {
 
 /// The bytes of a request, in which only the id changes.
 #[derive(Clone, Debug)]
-pub(super) struct Letter {
+pub(super) struct EncodedRequest {
     bytes: Vec<u8>,
     id_at: usize,
 }
 
-impl Speech {
+impl RequestFactory {
     /// `host` is the `Host` header. `token` is used only for the `Authorization` header.
     pub(super) fn new(path: &str, host: HeaderValue, token: Option<HeaderValue>) -> Self {
         let agent = concat!("tollbook-load/", env!("CARGO_PKG_VERSION"));
@@ -165,7 +165,7 @@ impl RequestTemplate {
     }
 
     /// The request as it is sent in a session, if there is one.
-    pub(super) fn letter(&self, session: Option<&HeaderValue>) -> Letter {
+    pub(super) fn letter(&self, session: Option<&HeaderValue>) -> EncodedRequest {
         let mut bytes = self.above("POST", session, self.len());
         bytes.extend_from_slice(self.head.as_bytes());
         let id_at = bytes.len();
@@ -173,14 +173,14 @@ impl RequestTemplate {
             bytes.extend_from_slice(&[b'0'; ID_DIGITS]);
             bytes.extend_from_slice(self.tail.as_bytes());
         }
-        Letter { bytes, id_at }
+        EncodedRequest { bytes, id_at }
     }
 
     /// The `DELETE` request that ends a session.
-    pub(super) fn farewell(&self, session: &HeaderValue) -> Letter {
+    pub(super) fn farewell(&self, session: &HeaderValue) -> EncodedRequest {
         let bytes = self.above("DELETE", Some(session), 0);
         let id_at = bytes.len();
-        Letter { bytes, id_at }
+        EncodedRequest { bytes, id_at }
     }
 
     /// The request line and headers for a body of this length.
@@ -199,7 +199,7 @@ impl RequestTemplate {
     }
 }
 
-impl Letter {
+impl EncodedRequest {
     /// Writes this call's ID into the request, and returns the ID.
     pub(super) fn number(&mut self, call: u64) -> WrittenId {
         let id = WrittenId::of(call);
@@ -247,7 +247,7 @@ mod tests {
     fn template(revision: Version, name: &str, bytes: usize) -> RequestTemplate {
         let host = HeaderValue::from_static("shelf.example");
         let params = json!({ "name": name, "arguments": {} });
-        let speech = Speech::new("/mcp", host, None).of(revision);
+        let speech = RequestFactory::new("/mcp", host, None).of(revision);
         speech.request(TOOLS_CALL, &params, &HeaderParams::default(), bytes)
     }
 
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_modern_call_says_in_headers_what_its_body_says() {
+    fn a_stateless_call_mirrors_its_body_in_headers() {
         let (head, body) = sent(&template(Version::V2026_07_28, "süß", 0), 7);
         for line in [
             "POST /mcp HTTP/1.1",
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_as_long_as_it_is_to_be_whatever_its_number() {
+    fn a_padded_request_has_the_same_size_for_every_id() {
         for revision in [Version::V2025_06_18, Version::V2026_07_28] {
             let template = template(revision, "t", 4096);
             for call in [0, 999_999_999, CALLS_MAX] {

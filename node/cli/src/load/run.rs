@@ -15,17 +15,17 @@ use super::BearerHeader;
 use super::clock::{Timer, now, worked};
 use super::connection::ConnectionReuse;
 use super::plan::{LoadPlan, Schedule};
-use super::probe::Contact;
+use super::probe::ProbedEndpoint;
 use super::requests::RequestTemplate;
-use super::stats::{LoadTally, Recent};
-use super::worker::{Crew, OpenConnection};
+use super::stats::{LoadTally, RecentTally};
+use super::worker::{EndpointWorker, OpenConnection};
 
 /// The approximate number of files that this process has open besides its connections.
 const OTHER_FILES: u64 = 64;
 
 /// One endpoint and its settings, shared by all threads.
-pub(super) struct Site {
-    pub(super) contact: Contact,
+pub(super) struct LoadEndpoint {
+    pub(super) contact: ProbedEndpoint,
     /// The name of the repeated tool or method.
     pub(super) called: String,
     pub(super) template: RequestTemplate,
@@ -40,7 +40,7 @@ pub(super) struct Site {
 }
 
 pub(super) struct LoadRun {
-    sites: Vec<Site>,
+    sites: Vec<LoadEndpoint>,
     threads: usize,
     /// One tally for each thread and endpoint.
     tallies: Vec<Mutex<LoadTally>>,
@@ -51,19 +51,19 @@ pub(super) struct LoadRun {
 }
 
 /// A thread that makes calls.
-pub(super) struct Hand {
+pub(super) struct LoadThread {
     thread: JoinHandle<io::Result<f64>>,
     ended: CancellationToken,
 }
 
-impl Site {
+impl LoadEndpoint {
     pub(super) fn secret(&self) -> Option<&str> {
         self.contact.token.as_ref().map(BearerHeader::secret)
     }
 }
 
 impl LoadRun {
-    pub(super) fn new(sites: Vec<Site>, threads: usize) -> Arc<Self> {
+    pub(super) fn new(sites: Vec<LoadEndpoint>, threads: usize) -> Arc<Self> {
         let tallies = (0..threads).flat_map(|_| &sites);
         let tallies = tallies.map(|site| Mutex::new(LoadTally::new(site.plan.slices().count())));
         Arc::new(Self {
@@ -76,11 +76,11 @@ impl LoadRun {
         })
     }
 
-    pub(super) fn sites(&self) -> &[Site] {
+    pub(super) fn sites(&self) -> &[LoadEndpoint] {
         &self.sites
     }
 
-    pub(super) fn site(&self, site: usize) -> &Site {
+    pub(super) fn site(&self, site: usize) -> &LoadEndpoint {
         self.sites.get(site).expect("crews are made of the sites")
     }
 
@@ -122,8 +122,8 @@ impl LoadRun {
     }
 
     /// Takes the statistics collected since the previous call.
-    pub(super) fn look(&self) -> Recent {
-        let mut recent = Recent::default();
+    pub(super) fn look(&self) -> RecentTally {
+        let mut recent = RecentTally::default();
         for tally in &self.tallies {
             tally.lock().look(&mut recent);
         }
@@ -140,7 +140,7 @@ impl LoadRun {
     }
 
     /// Starts all threads.
-    pub(super) fn start(self: &Arc<Self>) -> io::Result<Vec<Hand>> {
+    pub(super) fn start(self: &Arc<Self>) -> io::Result<Vec<LoadThread>> {
         let lines = self.sites.iter().map(|site| site.lines_max);
         allow_files(u64::try_from(lines.sum::<usize>()).unwrap_or(u64::MAX));
         let hand = |thread: usize| {
@@ -156,7 +156,7 @@ impl LoadRun {
                     let _ended = guard;
                     run.work(thread, &runtime)
                 })?;
-            Ok(Hand { thread, ended })
+            Ok(LoadThread { thread, ended })
         };
         (0..self.threads).map(hand).collect()
     }
@@ -165,8 +165,9 @@ impl LoadRun {
     fn work(self: &Arc<Self>, thread: usize, runtime: &Runtime) -> io::Result<f64> {
         runtime.block_on(async {
             let sites = 0..self.sites.len();
-            let crews = sites.map(|site| Crew::new(Arc::clone(self), thread, site));
-            let mut ready: Vec<(Arc<Crew>, Vec<OpenConnection>, io::Result<Timer>)> = Vec::new();
+            let crews = sites.map(|site| EndpointWorker::new(Arc::clone(self), thread, site));
+            let mut ready: Vec<(Arc<EndpointWorker>, Vec<OpenConnection>, io::Result<Timer>)> =
+                Vec::new();
             for crew in crews {
                 let open = crew.prepare().await;
                 ready.push((crew, open, Timer::new()));
@@ -188,7 +189,7 @@ impl LoadRun {
     }
 }
 
-impl Hand {
+impl LoadThread {
     /// Waits until the thread has finished.
     pub(super) async fn ended(&self) {
         self.ended.cancelled().await;

@@ -1,7 +1,7 @@
 //! Formats a run's results as text, for the terminal and the HTML report.
 
-use super::compare::{Compared, Significance};
-use super::report::{Figures, LoadReport, Measured, Setup};
+use super::compare::{ComparedMetric, Significance};
+use super::report::{EndpointResults, LoadReport, LoadSummary, Setup};
 
 /// Formats a latency with three significant digits.
 pub(crate) fn millis(ms: Option<f64>) -> String {
@@ -47,7 +47,7 @@ fn grouped(digits: &str) -> String {
 }
 
 /// The table cells for the calls at one rate.
-pub(crate) fn cells(figures: &Figures) -> [String; 8] {
+pub(crate) fn cells(figures: &LoadSummary) -> [String; 8] {
     [
         count(figures.calls),
         count(figures.failed()),
@@ -97,7 +97,7 @@ fn how(setup: &Setup) -> Vec<String> {
 }
 
 /// Describes the endpoint, server, revision and tool.
-pub(crate) fn subject(measured: &Measured) -> String {
+pub(crate) fn subject(measured: &EndpointResults) -> String {
     let server = match measured.server.as_str() {
         "" => String::new(),
         server => format!("{server}, "),
@@ -109,7 +109,7 @@ pub(crate) fn subject(measured: &Measured) -> String {
 }
 
 /// A sentence that says how many calls succeeded and failed.
-pub(crate) fn verdict(measured: &Measured) -> String {
+pub(crate) fn verdict(measured: &EndpointResults) -> String {
     let total = &measured.total;
     let (calls, right) = (count(total.calls), count(total.right));
     if total.calls == 0 {
@@ -131,7 +131,7 @@ pub(crate) fn verdict(measured: &Measured) -> String {
 }
 
 /// A figure with its unit.
-pub(crate) fn figure(compared: &Compared, value: Option<f64>) -> String {
+pub(crate) fn figure(compared: &ComparedMetric, value: Option<f64>) -> String {
     match (compared.unit, value) {
         (_, None) => "-".to_owned(),
         ("ms", value) => millis(value),
@@ -140,7 +140,7 @@ pub(crate) fn figure(compared: &Compared, value: Option<f64>) -> String {
 }
 
 /// Describes the difference in one metric, with its confidence interval.
-pub(crate) fn difference(compared: &Compared) -> String {
+pub(crate) fn difference(compared: &ComparedMetric) -> String {
     let signed = |value: f64| {
         let sign = if value > 0.0 { "+" } else { "" };
         format!("{sign}{}", figure(compared, Some(value)))
@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_have_three_digits_that_count() {
+    fn numbers_have_three_significant_digits() {
         for (ms, shown) in [
             (0.0834, "0.083 ms"),
             (1.234, "1.23 ms"),

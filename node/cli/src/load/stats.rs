@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::fault::{CallFault, FaultKind};
-use super::histogram::Times;
+use super::histogram::LatencyHistogram;
 
 /// Calls that were due in one slice of the run.
 #[derive(Clone, Debug, Default)]
@@ -15,43 +15,43 @@ pub(super) struct SliceTally {
     /// Successful responses that arrived in this slice, whenever their calls were due.
     pub(super) came: u64,
     /// Latencies, measured from when each call was due. `None` until the first is recorded.
-    pub(super) times: Option<Box<Times>>,
+    pub(super) times: Option<Box<LatencyHistogram>>,
 }
 
 /// How often a fault occurred, and the server's first error message for it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Met {
+pub(super) struct FaultTally {
     pub(super) calls: u64,
     pub(super) words: Option<String>,
 }
 
 /// The statistics since the last progress report.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Recent {
+pub(super) struct RecentTally {
     pub(super) right: u64,
     pub(super) failed: u64,
-    pub(super) times: Times,
+    pub(super) times: LatencyHistogram,
 }
 
 /// The figures of one thread and one endpoint.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LoadTally {
     pub(super) slices: Vec<SliceTally>,
-    pub(super) faults: BTreeMap<CallFault, Met>,
+    pub(super) faults: BTreeMap<CallFault, FaultTally>,
     /// How late the generator itself was with each call.
-    pub(super) behind: Times,
+    pub(super) behind: LatencyHistogram,
     /// The total size of all successful response messages.
     pub(super) bytes: u64,
     /// The number of messages that preceded responses in streams.
     pub(super) before: u64,
     /// The most connections that were open at once.
     pub(super) lines: usize,
-    recent: Recent,
+    recent: RecentTally,
 }
 
 /// A successful response's size, and the number of messages that preceded it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Weight {
+pub(super) struct ResponseSize {
     pub(super) bytes: usize,
     pub(super) before: u64,
 }
@@ -66,7 +66,13 @@ impl LoadTally {
 
     /// Records a successful response, `us` microseconds after the call was due. `came` is the slice
     /// in which it arrived, or `None` if that was outside all slices.
-    pub(super) fn right(&mut self, slice: usize, us: u64, came: Option<usize>, weight: Weight) {
+    pub(super) fn right(
+        &mut self,
+        slice: usize,
+        us: u64,
+        came: Option<usize>,
+        weight: ResponseSize,
+    ) {
         if let Some(slice) = self.slices.get_mut(slice) {
             slice.right += 1;
             slice.times.get_or_insert_default().record(us);
@@ -101,7 +107,7 @@ impl LoadTally {
             }
         }
         self.recent.failed += 1;
-        let met = self.faults.entry(fault).or_insert_with(|| Met {
+        let met = self.faults.entry(fault).or_insert_with(|| FaultTally {
             calls: 0,
             words: words(),
         });
@@ -109,7 +115,7 @@ impl LoadTally {
     }
 
     /// Moves the statistics collected since the previous call into `all`.
-    pub(super) fn look(&mut self, all: &mut Recent) {
+    pub(super) fn look(&mut self, all: &mut RecentTally) {
         all.right += self.recent.right;
         all.failed += self.recent.failed;
         all.times.add(&self.recent.times);

@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_is_the_same_however_it_comes() {
+    async fn a_response_parses_the_same_for_any_read_size() {
         let chunks = "HTTP/1.1 200 OK\r\ntransfer-encoding: Chunked\r\n\r\n\
                       3;x=y\r\nabc\r\nA\r\n0123456789\r\n0\r\nx-t: 1\r\n\r\n";
         for (answer, status, body, is_open) in [
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_cut_or_no_answer_is_told_apart() {
+    async fn truncated_and_malformed_responses_are_different_faults() {
         let cut = "HTTP/1.1 200 OK\r\nX: close\r\nContent-Length: 9\r\n\r\nhell";
         assert_eq!(read(cut, 99).await.0, Err(CallFault::Broken));
         let odd = "SSH-2.0-OpenSSH\r\n\r\n";

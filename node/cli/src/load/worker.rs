@@ -17,13 +17,13 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
 
 use super::clock::{Timer, now};
-use super::connection::{AnswerDetails, ConnectionReuse, LoadConnection, SendResult};
+use super::connection::{ConnectionReuse, LoadConnection, ResponseDetails, SendResult};
 use super::fault::{CallFault, words};
 use super::plan::{DueCall, NextAction};
 use super::probe::LoadSession;
-use super::requests::Letter;
-use super::run::{LoadRun, Site};
-use super::stats::Weight;
+use super::requests::EncodedRequest;
+use super::run::{LoadEndpoint, LoadRun};
+use super::stats::ResponseSize;
 
 /// Calls that may wait for a connection, in each thread.
 const WAITING_MAX: usize = 1 << 20;
@@ -36,7 +36,7 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(1);
 /// Connections that a call is tried on, if the server closes them before a byte was sent.
 const TRIES: usize = 3;
 
-pub(super) struct Crew {
+pub(super) struct EndpointWorker {
     run: Arc<LoadRun>,
     thread: usize,
     site: usize,
@@ -61,10 +61,10 @@ struct DueQueue {
 #[derive(Default)]
 pub(super) struct OpenConnection {
     line: Option<LoadConnection>,
-    session: Option<(LoadSession, Letter)>,
+    session: Option<(LoadSession, EncodedRequest)>,
 }
 
-impl Crew {
+impl EndpointWorker {
     pub(super) fn new(run: Arc<LoadRun>, thread: usize, site: usize) -> Arc<Self> {
         Arc::new(Self {
             run,
@@ -75,7 +75,7 @@ impl Crew {
         })
     }
 
-    fn site(&self) -> &Site {
+    fn site(&self) -> &LoadEndpoint {
         self.run.site(self.site)
     }
 
@@ -174,8 +174,8 @@ impl Crew {
             let called = timeout(self.site().within, self.call(&mut open, &due)).await;
             let message = open.line.as_ref().map_or(&[][..], LoadConnection::message);
             match called.unwrap_or(Err(CallFault::Late)) {
-                Ok((heard, judged)) => {
-                    match judged {
+                Ok((heard, check_response)) => {
+                    match check_response {
                         Ok(()) => self.right(&due, message.len(), heard.before),
                         Err(fault) => self.failed(&due, fault, message),
                     }
@@ -259,7 +259,7 @@ impl Crew {
         &self,
         open: &mut OpenConnection,
         due: &DueCall,
-    ) -> Result<(AnswerDetails, Result<(), CallFault>), CallFault> {
+    ) -> Result<(ResponseDetails, Result<(), CallFault>), CallFault> {
         for _ in 0..TRIES {
             self.open(open).await?;
             let (Some(line), Some((_, request))) = (&mut open.line, &mut open.session) else {
@@ -274,14 +274,14 @@ impl Crew {
                     continue;
                 }
             };
-            let judged = line.judged(&heard, id.text());
+            let check_response = line.check_response(&heard, id.text());
             if heard.status == StatusCode::NOT_FOUND {
                 // The server has forgotten the session.
                 open.session = None;
             }
             let is_accepted = self.site().accept_errors
-                && matches!(judged, Err(CallFault::Error | CallFault::ToolError));
-            return Ok((heard, if is_accepted { Ok(()) } else { judged }));
+                && matches!(check_response, Err(CallFault::Error | CallFault::ToolError));
+            return Ok((heard, if is_accepted { Ok(()) } else { check_response }));
         }
         Err(CallFault::NoConnection)
     }
@@ -297,7 +297,7 @@ impl Crew {
     /// Connects, unless there is a connection.
     async fn connect(&self, open: &mut OpenConnection) -> Result<(), CallFault> {
         if open.line.as_mut().is_none_or(|line| !line.is_open()) {
-            let Site { contact, kept, .. } = self.site();
+            let LoadEndpoint { contact, kept, .. } = self.site();
             let connected = contact.place.connect(*kept).await;
             open.line = Some(connected.map_err(|_refused| CallFault::NoConnection)?);
         }
@@ -332,7 +332,7 @@ impl Crew {
         let at = now().saturating_sub(self.run.begin());
         let came = self.site().plan.slice(at);
         let us = at.saturating_sub(due.at) / 1_000;
-        let weight = Weight { bytes, before };
+        let weight = ResponseSize { bytes, before };
         let mut tally = self.run.tally(self.thread, self.site);
         tally.right(due.slice, us, came, weight);
     }

@@ -16,7 +16,7 @@ pub(super) struct Catalogue {
 
 #[derive(Debug)]
 pub(super) struct SampleTool {
-    pub(super) behaviour: Behaviour,
+    pub(super) behaviour: SampleToolBehaviour,
     name: String,
     schema: Value,
     reply: String,
@@ -25,7 +25,7 @@ pub(super) struct SampleTool {
 
 /// How a tool responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Behaviour {
+pub(super) enum SampleToolBehaviour {
     /// Responds immediately.
     Answer,
     /// Closes the connection without responding.
@@ -110,11 +110,11 @@ impl SampleTool {
         };
         let name = text("name");
         let behaviour = match name.as_str() {
-            "crash" => Behaviour::Crash,
-            "fail" => Behaviour::Fail,
-            "hang" => Behaviour::Hang,
-            "slow_report" => Behaviour::Stream,
-            _ => Behaviour::Answer,
+            "crash" => SampleToolBehaviour::Crash,
+            "fail" => SampleToolBehaviour::Fail,
+            "hang" => SampleToolBehaviour::Hang,
+            "slow_report" => SampleToolBehaviour::Stream,
+            _ => SampleToolBehaviour::Answer,
         };
         let schema = entry.get("inputSchema").cloned().unwrap_or_default();
         Self {

@@ -5,9 +5,9 @@
 //! `slow_report`. It counts every call, so that tests can check how often one was really sent
 //! (`GET /counters`).
 
-mod answers;
 mod catalogue;
 mod protocol;
+mod responses;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -34,8 +34,8 @@ use uuid::Uuid;
 
 use tollbook_gate::listen::next_connection;
 
-use self::answers::{SampleBody, code};
 use self::catalogue::Catalogue;
+use self::responses::{SampleBody, code};
 use self::sessions::SampleSessions;
 
 /// The size limit of a request body.
@@ -181,10 +181,10 @@ async fn answer(
 ) -> Result<Response<SampleBody>, Hangup> {
     let path = request.uri().path().trim_end_matches('/');
     if !is_near(request.headers(), shared.loopback_only) {
-        return Ok(answers::empty(StatusCode::FORBIDDEN));
+        return Ok(responses::empty(StatusCode::FORBIDDEN));
     }
     match (path, request.method()) {
-        ("/counters", &Method::GET) => Ok(answers::message(
+        ("/counters", &Method::GET) => Ok(responses::message(
             StatusCode::OK,
             &shared.catalogue.counters(),
         )),
@@ -195,13 +195,13 @@ async fn answer(
         // A GET stream is optional in the session-based revisions, and absent from the stateless
         // one.
         ("/mcp", _) => {
-            let mut response = answers::empty(StatusCode::METHOD_NOT_ALLOWED);
+            let mut response = responses::empty(StatusCode::METHOD_NOT_ALLOWED);
             response
                 .headers_mut()
                 .insert(ALLOW, HeaderValue::from_static("POST, DELETE"));
             Ok(response)
         }
-        _ => Ok(answers::empty(StatusCode::NOT_FOUND)),
+        _ => Ok(responses::empty(StatusCode::NOT_FOUND)),
     }
 }
 
@@ -212,23 +212,23 @@ async fn post(
     let (parts, body) = request.into_parts();
     let json = parts.headers.get(CONTENT_TYPE).is_some_and(is_json);
     if !json || parts.headers.contains_key(CONTENT_ENCODING) {
-        return Ok(answers::empty(StatusCode::UNSUPPORTED_MEDIA_TYPE));
+        return Ok(responses::empty(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }
     let Ok(body) = Limited::new(body, BODY_BYTES_MAX).collect().await else {
-        return Ok(answers::empty(StatusCode::PAYLOAD_TOO_LARGE));
+        return Ok(responses::empty(StatusCode::PAYLOAD_TOO_LARGE));
     };
     match serde_json::from_slice::<Value>(&body.to_bytes()) {
         Ok(value) => protocol::answer(shared, &parts.headers, value).await,
         Err(error) => {
-            let error = answers::error(&Value::Null, code::PARSE, &error.to_string(), None);
-            Ok(answers::message(StatusCode::BAD_REQUEST, &error))
+            let error = responses::error(&Value::Null, code::PARSE, &error.to_string(), None);
+            Ok(responses::message(StatusCode::BAD_REQUEST, &error))
         }
     }
 }
 
 fn end_session(shared: &SampleShared, headers: &HeaderMap) -> Response<SampleBody> {
     let id = headers.get(SESSION_ID).map(session_id);
-    answers::empty(match id {
+    responses::empty(match id {
         None => StatusCode::BAD_REQUEST,
         Some(Some(id)) if shared.sessions.end(&id) => StatusCode::NO_CONTENT,
         Some(_) => StatusCode::NOT_FOUND,

@@ -6,8 +6,8 @@ use base64ct::{Base64, Encoding as _};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use serde_json::{Map, Value, json};
 
-use super::answers::{self, SampleBody, code};
-use super::catalogue::{Behaviour, SampleTool, number_or};
+use super::catalogue::{SampleTool, SampleToolBehaviour, number_or};
+use super::responses::{self, SampleBody, code};
 use super::{Hangup, LegacyVersion, SESSION_ID, SampleEra, SampleShared, session_id};
 
 pub(super) const MODERN: &str = "2026-07-28";
@@ -147,7 +147,7 @@ async fn legacy(
     }
     match session(shared, headers) {
         Ok(_version) => respond(request(shared, message, SampleEra::Legacy).await, headers),
-        Err((status, error)) => Ok(answers::message(status, &error)),
+        Err((status, error)) => Ok(responses::message(status, &error)),
     }
 }
 
@@ -162,11 +162,11 @@ fn initialize(shared: &SampleShared, message: &SampleMessage) -> Response<Sample
     let result = json!({
         "protocolVersion": version.name(),
         "capabilities": { "tools": { "listChanged": false } },
-        "serverInfo": answers::server_info(),
+        "serverInfo": responses::server_info(),
         "instructions": "Sample tools. None of them touches anything real.",
     });
-    let result = answers::result(&message.id, result, SampleEra::Legacy);
-    let mut response = answers::message(StatusCode::OK, &result);
+    let result = responses::result(&message.id, result, SampleEra::Legacy);
+    let mut response = responses::message(StatusCode::OK, &result);
     let id = shared.sessions.start(version).to_string();
     if let Ok(id) = HeaderValue::try_from(id) {
         response
@@ -180,7 +180,7 @@ fn session(
     shared: &SampleShared,
     headers: &HeaderMap,
 ) -> Result<LegacyVersion, (StatusCode, Value)> {
-    let error = |code, text| answers::error(&Value::Null, code, text, None);
+    let error = |code, text| responses::error(&Value::Null, code, text, None);
     let Some(id) = headers.get(SESSION_ID) else {
         let text = "Bad Request: Mcp-Session-Id header is required";
         return Err((StatusCode::BAD_REQUEST, error(code::SERVER, text)));
@@ -201,7 +201,7 @@ async fn batch(
     messages: Vec<Value>,
 ) -> Result<Response<SampleBody>, Hangup> {
     match session(shared, headers) {
-        Err((status, error)) => return Ok(answers::message(status, &error)),
+        Err((status, error)) => return Ok(responses::message(status, &error)),
         Ok(LegacyVersion::June2025 | LegacyVersion::November2025) => {
             return Ok(invalid("batches were removed in 2025-06-18"));
         }
@@ -221,7 +221,7 @@ async fn batch(
             BodyKind::Silent(_) => {}
             BodyKind::Invalid => {
                 let text = "a JSON-RPC message is an object with a method";
-                replies.push(answers::error(
+                replies.push(responses::error(
                     &Value::Null,
                     code::INVALID_REQUEST,
                     text,
@@ -231,9 +231,9 @@ async fn batch(
         }
     }
     if replies.is_empty() {
-        return Ok(answers::empty(StatusCode::ACCEPTED));
+        return Ok(responses::empty(StatusCode::ACCEPTED));
     }
-    Ok(answers::message(StatusCode::OK, &Value::from(replies)))
+    Ok(responses::message(StatusCode::OK, &Value::from(replies)))
 }
 
 fn silent(
@@ -245,11 +245,11 @@ fn silent(
         .get("params")
         .and_then(|params| params.get("_meta")?.get(META_VERSION));
     if text(headers, VERSION) == Some(MODERN) || in_meta.is_some() {
-        return answers::empty(StatusCode::ACCEPTED);
+        return responses::empty(StatusCode::ACCEPTED);
     }
     match session(shared, headers) {
-        Ok(_version) => answers::empty(StatusCode::ACCEPTED),
-        Err((status, error)) => answers::message(status, &error),
+        Ok(_version) => responses::empty(StatusCode::ACCEPTED),
+        Err((status, error)) => responses::message(status, &error),
     }
 }
 
@@ -259,8 +259,8 @@ async fn modern(
     message: SampleMessage,
 ) -> Result<Response<SampleBody>, Hangup> {
     if let Some((code, text, data)) = objection(headers, &message) {
-        let error = answers::error(&message.id, code, &text, data);
-        return Ok(answers::message(StatusCode::BAD_REQUEST, &error));
+        let error = responses::error(&message.id, code, &text, data);
+        return Ok(responses::message(StatusCode::BAD_REQUEST, &error));
     }
     if message.method == "server/discover" {
         let result = json!({
@@ -270,12 +270,12 @@ async fn modern(
             "ttlMs": LIST_TTL_MS,
             "cacheScope": "public",
         });
-        let result = answers::result(&message.id, result, SampleEra::Modern);
-        return Ok(answers::message(StatusCode::OK, &result));
+        let result = responses::result(&message.id, result, SampleEra::Modern);
+        return Ok(responses::message(StatusCode::OK, &result));
     }
     if !["tools/call", "tools/list"].contains(&message.method.as_str()) {
         let error = unknown_method(&message);
-        return Ok(answers::message(StatusCode::NOT_FOUND, &error));
+        return Ok(responses::message(StatusCode::NOT_FOUND, &error));
     }
     respond(request(shared, message, SampleEra::Modern).await, headers)
 }
@@ -325,14 +325,14 @@ fn decoded(text: &str) -> Option<String> {
 
 async fn request(shared: &SampleShared, message: SampleMessage, era: SampleEra) -> SampleResult {
     match message.method.as_str() {
-        "ping" => SampleResult::Reply(answers::result(&message.id, json!({}), era)),
+        "ping" => SampleResult::Reply(responses::result(&message.id, json!({}), era)),
         "tools/list" => {
             let mut result = json!({ "tools": shared.catalogue.listed() });
             if let (SampleEra::Modern, Some(result)) = (era, result.as_object_mut()) {
                 result.insert("ttlMs".to_owned(), LIST_TTL_MS.into());
                 result.insert("cacheScope".to_owned(), "public".into());
             }
-            SampleResult::Reply(answers::result(&message.id, result, era))
+            SampleResult::Reply(responses::result(&message.id, result, era))
         }
         "tools/call" => call(shared, message, era).await,
         _ => SampleResult::Reply(unknown_method(&message)),
@@ -344,18 +344,18 @@ async fn call(shared: &SampleShared, mut message: SampleMessage, era: SampleEra)
     let id = message.id;
     let Some(tool) = shared.catalogue.called(&name) else {
         let text = format!("Unknown tool: {name}");
-        return SampleResult::Reply(answers::error(&id, code::INVALID_PARAMS, &text, None));
+        return SampleResult::Reply(responses::error(&id, code::INVALID_PARAMS, &text, None));
     };
     let arguments = match message.params.remove("arguments") {
         None | Some(Value::Null) => Map::new(),
         Some(Value::Object(arguments)) => arguments,
         Some(_) => {
             let text = "arguments must be an object";
-            return SampleResult::Reply(answers::error(&id, code::INVALID_PARAMS, text, None));
+            return SampleResult::Reply(responses::error(&id, code::INVALID_PARAMS, text, None));
         }
     };
     if let Some(complaint) = tool.complaint(&arguments) {
-        return SampleResult::Reply(answers::tool_result(&id, &complaint, true, era));
+        return SampleResult::Reply(responses::tool_result(&id, &complaint, true, era));
     }
     let token = message
         .params
@@ -363,7 +363,7 @@ async fn call(shared: &SampleShared, mut message: SampleMessage, era: SampleEra)
         .and_then(|meta| meta.get("progressToken"))
         .cloned();
     run(shared, tool, &arguments, |text, is_error| {
-        answers::tool_result(&id, text, is_error, era)
+        responses::tool_result(&id, text, is_error, era)
     })
     .await
     .with_token(token)
@@ -377,18 +377,18 @@ async fn run(
 ) -> SampleResult {
     let text = tool.answer(arguments);
     match tool.behaviour {
-        Behaviour::Answer => SampleResult::Reply(result(&text, false)),
-        Behaviour::Crash => SampleResult::Crash,
-        Behaviour::Fail => SampleResult::Reply(result(&text, true)),
-        Behaviour::Hang if arguments.contains_key("ms") => {
+        SampleToolBehaviour::Answer => SampleResult::Reply(result(&text, false)),
+        SampleToolBehaviour::Crash => SampleResult::Crash,
+        SampleToolBehaviour::Fail => SampleResult::Reply(result(&text, true)),
+        SampleToolBehaviour::Hang if arguments.contains_key("ms") => {
             tokio::time::sleep(Duration::from_millis(number_or(arguments, "ms", 0))).await;
             SampleResult::Reply(result(&text, false))
         }
-        Behaviour::Hang => {
+        SampleToolBehaviour::Hang => {
             shared.stop.cancelled().await;
             SampleResult::Crash
         }
-        Behaviour::Stream => SampleResult::Stream {
+        SampleToolBehaviour::Stream => SampleResult::Stream {
             steps: number_or(arguments, "steps", 3),
             delay: Duration::from_millis(number_or(arguments, "delay_ms", 100)),
             token: None,
@@ -419,15 +419,15 @@ impl SampleResult {
 fn respond(done: SampleResult, headers: &HeaderMap) -> Result<Response<SampleBody>, Hangup> {
     match done {
         SampleResult::Crash => Err(Hangup),
-        SampleResult::Reply(reply) => Ok(answers::message(StatusCode::OK, &reply)),
+        SampleResult::Reply(reply) => Ok(responses::message(StatusCode::OK, &reply)),
         SampleResult::Stream {
             steps,
             delay,
             token,
             last,
-        } if takes_events(headers) => Ok(answers::events(steps, delay, token, &last)),
+        } if takes_events(headers) => Ok(responses::events(steps, delay, token, &last)),
         // A client that does not accept event streams gets no progress.
-        SampleResult::Stream { last, .. } => Ok(answers::message(StatusCode::OK, &last)),
+        SampleResult::Stream { last, .. } => Ok(responses::message(StatusCode::OK, &last)),
     }
 }
 
@@ -440,12 +440,12 @@ fn takes_events(headers: &HeaderMap) -> bool {
 
 fn unknown_method(message: &SampleMessage) -> Value {
     let text = format!("Method not found: {}", message.method);
-    answers::error(&message.id, code::METHOD_NOT_FOUND, &text, None)
+    responses::error(&message.id, code::METHOD_NOT_FOUND, &text, None)
 }
 
 fn invalid(text: &str) -> Response<SampleBody> {
-    let error = answers::error(&Value::Null, code::INVALID_REQUEST, text, None);
-    answers::message(StatusCode::BAD_REQUEST, &error)
+    let error = responses::error(&Value::Null, code::INVALID_REQUEST, text, None);
+    responses::message(StatusCode::BAD_REQUEST, &error)
 }
 
 fn text<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {

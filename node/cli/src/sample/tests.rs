@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio_util::task::TaskTracker;
 
 use tollbook_upstream::clock::{Clock, Moment};
-use tollbook_upstream::{Broken, Outgoing, Pool, PoolLimits, ReplyBody, Target, trust};
+use tollbook_upstream::{Outgoing, Pool, PoolLimits, ReplyBody, ResponseReadError, Target, trust};
 
 use super::Sample;
 
@@ -45,7 +45,7 @@ impl Client {
         path: &str,
         headers: Headers<'_>,
         body: &str,
-    ) -> Result<http::Response<ReplyBody>, Broken> {
+    ) -> Result<http::Response<ReplyBody>, ResponseReadError> {
         let url = format!("http://{}{path}", self.sample.address());
         let target = Target::parse(&url).expect("a url");
         let mut map = HeaderMap::new();
@@ -139,7 +139,7 @@ fn modern(method: &str, mut params: Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_legacy_client_shakes_hands_calls_and_leaves() {
+async fn a_legacy_client_initializes_calls_and_ends_its_session() {
     for version in ["2025-03-26", "2025-06-18", "2025-11-25"] {
         let client = Client::new().await;
         let (id, hello) = client.session(version).await;
@@ -233,7 +233,7 @@ async fn a_modern_client_needs_no_session() {
 }
 
 #[tokio::test]
-async fn modern_requests_are_held_to_their_headers() {
+async fn modern_requests_must_match_their_headers() {
     let client = Client::new().await;
     let call = json!({ "name": "echo", "arguments": { "text": "x" } });
     let whole = modern("tools/call", call.clone());
@@ -348,7 +348,10 @@ async fn crash_and_hang_end_without_a_reply_and_are_counted() {
     let crash = client
         .ask(Method::POST, "/mcp", &headers("crash"), &body("crash"))
         .await;
-    assert!(matches!(crash, Err(Broken::Closed(_))), "{crash:?}");
+    assert!(
+        matches!(crash, Err(ResponseReadError::Closed(_))),
+        "{crash:?}"
+    );
     assert_eq!(client.sample.calls("crash"), 1);
 
     let hang_headers = headers("hang");
@@ -361,7 +364,10 @@ async fn crash_and_hang_end_without_a_reply_and_are_counted() {
         client.sample.stop();
     };
     let (hang, ()) = tokio::join!(hang, stop);
-    assert!(matches!(hang, Err(Broken::Closed(_))), "{hang:?}");
+    assert!(
+        matches!(hang, Err(ResponseReadError::Closed(_))),
+        "{hang:?}"
+    );
     client.pool.close();
     client.tasks.close();
     tokio::time::timeout(LONG, client.tasks.wait())
@@ -370,7 +376,7 @@ async fn crash_and_hang_end_without_a_reply_and_are_counted() {
 }
 
 #[tokio::test]
-async fn a_late_reply_comes_when_it_was_asked_for() {
+async fn hang_responds_after_the_requested_delay() {
     let client = Client::new().await;
     let reply = client.call("hang", json!({ "ms": 1 })).await;
     assert_eq!(reply["result"]["content"][0]["text"], "Done after 1 ms.");
@@ -400,7 +406,7 @@ async fn batches_are_for_the_oldest_sessions_only() {
 }
 
 #[tokio::test]
-async fn what_is_no_call_is_refused_and_not_counted() {
+async fn invalid_requests_are_rejected_and_not_counted() {
     let client = Client::new().await;
     let (id, _) = client.session("2025-11-25").await;
     let session = ("mcp-session-id", id.as_str());
@@ -500,7 +506,7 @@ async fn counters_are_read_from_outside() {
 }
 
 #[tokio::test]
-async fn a_stream_dropped_early_is_no_trouble() {
+async fn a_dropped_stream_does_not_block_calls_or_shutdown() {
     let client = Client::new().await;
     let headers = [
         MODERN,

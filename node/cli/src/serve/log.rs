@@ -143,7 +143,7 @@ fn by_crate(filter: &str) -> String {
 }
 
 /// Modules that log and were renamed: crate, former path, current path. Submodules come first.
-const RENAMED_MODULES: [(&str, &str, &str); 19] = [
+const RENAMED_MODULES: [(&str, &str, &str); 21] = [
     ("control", "book", "audit_log"),
     ("control", "cluster::authority", "cluster::ca_rotation"),
     ("control", "node::begin", "node::startup"),
@@ -153,6 +153,7 @@ const RENAMED_MODULES: [(&str, &str, &str); 19] = [
         "oauth::broker::lend",
         "oauth::broker::access_tokens",
     ),
+    ("control", "payload::sealing", "payload::day_key_encryption"),
     ("control", "people::answers", "sso::callback"),
     ("control", "people", "sso"),
     ("control", "rehearsal::kept", "replay::arguments"),
@@ -162,6 +163,7 @@ const RENAMED_MODULES: [(&str, &str, &str); 19] = [
     ("gate", "door::notice", "ingress::warnings"),
     ("gate", "door", "ingress"),
     ("gate", "elsewhere", "session_routing"),
+    ("gate", "gate", "gateway"),
     ("gate", "survey", "tool_poll"),
     ("raft", "backfill::ways", "backfill::sources"),
     ("raft", "keeper", "persister"),
@@ -173,7 +175,16 @@ const RENAMED_MODULES: [(&str, &str, &str); 19] = [
 fn with_current_modules(filter: &str) -> String {
     let rename = |filter: String, (name, former, current): &(&str, &str, &str)| {
         let path = |module: &str| format!("tollbook_{name}::{module}");
-        filter.replace(&path(former), &path(current))
+        // Only whole names: `gate` is also the beginning of `gateway`.
+        let mut parts = filter
+            .split(&path(former))
+            .map(str::to_owned)
+            .collect::<Vec<_>>();
+        for rest in parts.iter_mut().skip(1) {
+            let is_whole = !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
+            rest.insert_str(0, &path(if is_whole { current } else { former }));
+        }
+        parts.concat()
     };
     RENAMED_MODULES.iter().fold(filter.to_owned(), rename)
 }
@@ -189,6 +200,10 @@ mod tests {
                 "warn,tollbook_upstream::program::child=debug,tollbook_gate::door"
             ),
             "warn,tollbook_upstream::stdio::child=debug,tollbook_gate::ingress"
+        );
+        assert_eq!(
+            with_current_modules("tollbook_gate::gate=debug,tollbook_gate::gateway=info"),
+            "tollbook_gate::gateway=debug,tollbook_gate::gateway=info"
         );
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn refunds(space: &TempDir) -> String {
 }
 
 #[test]
-fn one_call_prints_one_verdict_with_all_its_fields() {
+fn one_call_prints_one_decision_with_all_its_fields() {
     let space = TempDir::new().unwrap();
     let policy = refunds(&space);
     let eval = ["policy", "eval", "--policy", &policy, "--call", "-"];
@@ -63,17 +63,17 @@ fn counters_start_at_zero_and_add_up_over_the_lines_of_one_run() {
             "policy", "eval", "--policy", &policy, "--call", calls, "--jsonl",
         ]);
         assert_eq!(code(&output), 3);
-        let verdicts: Vec<Value> = stdout(&output)
+        let decisions: Vec<Value> = stdout(&output)
             .lines()
             .map(|line| serde_json::from_str(line).unwrap())
             .collect();
-        let words: Vec<&str> = verdicts
+        let words: Vec<&str> = decisions
             .iter()
             .map(|v| v["verdict"].as_str().unwrap())
             .collect();
         assert_eq!(words, ["allow", "deny", "allow", "deny"]);
-        assert_eq!(verdicts[3]["rule"], "/tools/refund/limits/n");
-        assert_eq!(verdicts[3]["reason"], "limit");
+        assert_eq!(decisions[3]["rule"], "/tools/refund/limits/n");
+        assert_eq!(decisions[3]["reason"], "limit");
     }
 }
 
@@ -104,7 +104,7 @@ const MALFORMED: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn what_can_be_read_in_two_ways_is_malformed() {
+fn an_ambiguous_or_invalid_call_is_malformed() {
     let space = TempDir::new().unwrap();
     let policy = refunds(&space);
     let eval = ["policy", "eval", "--policy", &policy, "--call", "-"];
@@ -122,7 +122,7 @@ fn what_can_be_read_in_two_ways_is_malformed() {
 }
 
 #[test]
-fn a_bad_policy_judges_nothing() {
+fn an_invalid_policy_evaluates_no_call() {
     let bad = data("check/unknown_field.json");
     let eval = [
         "policy",
@@ -143,7 +143,7 @@ fn a_bad_policy_judges_nothing() {
 }
 
 /// Evaluates `call` ten thousand times, with stdout on a closed pipe.
-pub(crate) fn evaluated_for_nobody(policy: &str, call: &str) -> Output {
+pub(crate) fn evaluate_into_closed_pipe(policy: &str, call: &str) -> Output {
     let mut child = tollbook()
         .args([
             "policy", "eval", "--policy", policy, "--call", "-", "--jsonl",

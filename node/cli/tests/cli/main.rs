@@ -290,7 +290,7 @@ fn a_wrong_command_line_says_so_and_does_nothing() {
 }
 
 #[test]
-fn help_and_version_are_data() {
+fn help_and_version_are_printed_to_stdout() {
     for arguments in [
         &["--help"][..],
         &["help"],
@@ -322,7 +322,7 @@ fn help_and_version_are_data() {
 }
 
 #[test]
-fn warnings_refuse_only_where_they_are_denied() {
+fn warnings_fail_only_with_deny_warnings() {
     let file = data("check/warnings.json");
     let file = file.to_str().unwrap();
     let lenient = run(&["policy", "check", file]);
@@ -368,7 +368,7 @@ fn findings_as_json_name_file_code_and_place() {
 }
 
 #[test]
-fn every_published_policy_loads_and_gives_every_published_verdict() {
+fn every_published_policy_loads_and_gives_the_published_decisions() {
     let rows = fs::read_to_string(root("node/policy/tests/data/calls.jsonl")).unwrap();
     let rows: Vec<Value> = rows
         .lines()
@@ -391,12 +391,12 @@ fn every_published_policy_loads_and_gives_every_published_verdict() {
             "policy", "eval", "--policy", policy, "--call", "-", "--jsonl",
         ];
         let output = run_with(&eval, calls.as_bytes());
-        let verdicts: Vec<Value> = stdout(&output)
+        let decisions: Vec<Value> = stdout(&output)
             .lines()
             .map(|line| serde_json::from_str(line).unwrap())
             .collect();
-        assert_eq!(verdicts.len(), rows.len(), "{name}: {}", stderr(&output));
-        for (verdict, row) in verdicts.iter().zip(&rows) {
+        assert_eq!(decisions.len(), rows.len(), "{name}: {}", stderr(&output));
+        for (verdict, row) in decisions.iter().zip(&rows) {
             for field in ["verdict", "rule", "message"] {
                 assert_eq!(verdict[field], row[field], "{field} of {row}");
             }
@@ -407,19 +407,19 @@ fn every_published_policy_loads_and_gives_every_published_verdict() {
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_failure_and_changes_no_verdict() {
+fn a_closed_stdout_is_no_error_and_keeps_the_exit_code() {
     let space = TempDir::new().unwrap();
     let policy = evaluating::refunds(&space);
     for (amount, exit) in [(1, 0), (500_000, 3)] {
         let call = format!(r#"{{"tool":"refund","arguments":{{"amount":{amount}}}}}"#);
-        let output = evaluating::evaluated_for_nobody(&policy, &call);
+        let output = evaluating::evaluate_into_closed_pipe(&policy, &call);
         assert_eq!(stderr(&output), "");
         assert_eq!(code(&output), exit);
     }
 }
 
 #[test]
-fn a_directory_without_a_book_cannot_be_verified() {
+fn a_directory_without_an_audit_log_cannot_be_verified() {
     let space = TempDir::new().unwrap();
     let dir = space.path().join("node");
     let dir = dir.to_str().unwrap();

@@ -71,7 +71,7 @@ fn the_holes_of_the_published_policies_are_named_and_their_strict_versions_have_
 }
 
 #[test]
-fn each_warning_is_printed_and_none_of_them_refuses() {
+fn each_warning_is_printed_and_none_fails_the_check() {
     let lint = folder("tests/cli/lint");
     let (count, _) = golden(&lint, &lint);
     assert!(count >= 30, "{count}");

@@ -234,7 +234,7 @@ fn a_path_of_a_megabyte_is_refused() {
 }
 
 #[test]
-fn errors_and_warnings_beyond_their_number_are_counted_out() {
+fn errors_and_warnings_over_the_limit_are_truncated() {
     let printed = refused(
         &|file| {
             write(file, "{\"version\":\"1\",\"hide\":[");
@@ -269,7 +269,7 @@ fn errors_and_warnings_beyond_their_number_are_counted_out() {
 }
 
 #[test]
-fn what_is_no_file_of_text_is_named() {
+fn a_directory_or_an_oversized_multibyte_file_is_rejected() {
     let space = TempDir::new().unwrap();
     let (exit, printed) = bounded(space.path());
     assert_eq!((exit, printed), (1, String::new()));
@@ -296,7 +296,7 @@ fn on(path: &str, operator: &str, value: &str) -> String {
 /// The search for warnings is bounded. Without the bounds, each of these policies takes from half a
 /// minute to hours.
 #[test]
-fn policies_that_are_slow_to_try_are_checked_at_once() {
+fn expensive_policies_are_checked_within_the_time_limit() {
     let heavy = joined(20, |k| {
         let pattern = format!(r#""(?:x|y)(?:[w-z]|[xz]|x){{{}}}[ab]""#, 900 + k);
         on("a", "not_regex", &pattern)

@@ -9,7 +9,7 @@ fn number(value: &Value) -> usize {
 }
 
 #[test]
-fn json_has_the_whole_place_of_a_finding() {
+fn json_has_the_full_span_of_a_finding() {
     let folder = folder("tests/cli/check");
     let output = check(&folder, &["pattern_after_escapes.json", "--output", "json"]);
     assert_eq!(output.status.code(), Some(3));

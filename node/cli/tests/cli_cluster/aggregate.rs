@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 
-use crate::tools::office::{Agent, Office, assert_has, message_in, tool};
+use crate::tools::fixture::{Agent, ClusterFixture, assert_has, message_in, tool};
 
 const ALL: &str = "mcp/";
 const SEARCH: &str = "mcp/~search/";
 
 /// The servers `shop` and `wiki`, each with the tool `x`, and the policy `open`.
-fn office(nodes: usize) -> Office {
-    let office = Office::of(nodes, "");
+fn office(nodes: usize) -> ClusterFixture {
+    let office = ClusterFixture::of(nodes, "");
     for name in ["shop", "wiki"] {
         office.server(name, &[json!([tool("x", "Does x.")])]);
     }

@@ -4,16 +4,16 @@ use serde_json::{Value, json};
 
 use tollbook_audit::dir::Records;
 
-use crate::tools::office::{Office, assert_has, tool};
+use crate::tools::fixture::{ClusterFixture, assert_has, tool};
 
 /// The policy that a command prints, saved in a file.
-fn saved(office: &Office, line: &str) -> String {
+fn saved(office: &ClusterFixture, line: &str) -> String {
     office.file("saved.json", &office.json(line)["policy"].as_str().unwrap())
 }
 
 #[test]
 fn three_commands_protect_a_new_server() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let names = ["read_mail", "send_mail", "delete_mail", "run_shell"];
     let server = office.server("s", &[json!(names.map(|name| tool(name, "")))]);
     let printed = office.nodes[0].run_with(&["policy", "recommend", "s"], "");
@@ -49,7 +49,7 @@ fn three_commands_protect_a_new_server() {
 
 #[test]
 fn only_an_auditor_learns_values_and_erased_ones_are_reported() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("pay", ""), tool("never", "")])]);
     let agent = office.agent("s", &json!({"never": {"deny": "no"}}));
     assert_has(&office.run("policy learn", 4), "nothing was learned");
@@ -60,7 +60,7 @@ fn only_an_auditor_learns_values_and_erased_ones_are_reported() {
     let said = office.run("policy learn --server s", 0);
     assert_has(&said, "only the role `auditor`");
     assert!(said.contains("\"currency\"") && !said.contains("\"eur\"") && !said.contains("never"));
-    let (_, auditor) = office.person("aud", "auditor");
+    let (_, auditor) = office.user("aud", "auditor");
     let file = saved(&office, &format!("policy learn --server s {auditor}"));
     assert_eq!(office.last("access")["action"], "read_payloads");
     let replayed = office.json(&format!("policy replay s {file}"));
@@ -85,7 +85,7 @@ fn only_an_auditor_learns_values_and_erased_ones_are_reported() {
 
 #[test]
 fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enforced() {
-    let office = Office::of(3, "");
+    let office = ClusterFixture::of(3, "");
     office.server("s", &[json!(["a", "b", "c"].map(|name| tool(name, "")))]);
     let agent = office.agent("s", &json!({"c": {"deny": "no"}}));
     let over = |bound: u32| json!([{"path": "args.n", "op": "gt", "value": bound}]);
@@ -98,8 +98,8 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
     assert_has(&office.run("policy shadow s", 6), "has no shadow");
     office.run(&format!("policy apply missing {file} --shadow"), 6);
     agent.call("a", &json!({"n": 9}));
-    let (_, bob) = office.person("bob", "approver");
-    office.person("cat", "approver");
+    let (_, bob) = office.user("bob", "approver");
+    office.user("cat", "approver");
     office.run("two-person always", 0);
     office.run(&format!("policy apply s {file} --shadow"), 0);
     let size = Records::open(&office.nodes[0].dir, 0).unwrap().count();
@@ -151,7 +151,7 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
 
 #[test]
 fn a_shadow_does_not_undo_a_later_change_of_the_active_policy() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     let draft = office.file("draft.json", &json!({"version": "1", "tools": {"a": {}}}));

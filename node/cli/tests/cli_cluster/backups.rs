@@ -74,8 +74,8 @@ fn a_backup_of_a_running_node_verifies_and_nothing_else_is_overwritten() {
     }
     assert!(on_backup("verify", &backup, &[]).status.success());
     // The backup's audit log is a prefix of the node's, and the backup has no keys.
-    let book = |dir: &Path| fs::read(dir.join("log/seg/00000000000000000000.tbs")).unwrap();
-    assert!(book(&node.dir).starts_with(&book(&backup)));
+    let audit_log = |dir: &Path| fs::read(dir.join("log/seg/00000000000000000000.tbs")).unwrap();
+    assert!(audit_log(&node.dir).starts_with(&audit_log(&backup)));
     assert!(!backup.join("keys").exists());
 }
 
@@ -151,7 +151,7 @@ pub(crate) fn forge_token(backup: &Path) {
 
 /// An attacker with write access to the backup puts their own token into a grant.
 #[test]
-fn a_backup_whose_state_the_book_does_not_tell_of_is_refused() {
+fn a_backup_whose_state_contradicts_the_audit_log_is_rejected() {
     let node = furnished();
     let backup = back_up(&node);
     let file = backup.join("state");
@@ -170,9 +170,9 @@ fn a_backup_whose_state_the_book_does_not_tell_of_is_refused() {
     fs::write(&file, &good).unwrap();
     assert!(on_backup("verify", &backup, &[]).status.success());
     let segment = backup.join("log/seg/00000000000000000000.tbs");
-    let mut book = fs::read(&segment).unwrap();
-    book[400] ^= 1;
-    fs::write(&segment, book).unwrap();
+    let mut audit_log = fs::read(&segment).unwrap();
+    audit_log[400] ^= 1;
+    fs::write(&segment, audit_log).unwrap();
     refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
 }
 
@@ -270,7 +270,7 @@ fn a_backup_of_an_earlier_release_is_restored_and_says_what_was_not_checked() {
 }
 
 #[test]
-fn what_is_restored_is_a_new_log_that_names_the_old_one() {
+fn a_restore_starts_a_new_log_that_names_the_old_one() {
     let node = furnished();
     let backup = back_up(&node);
     let origin = node.json(&["cluster", "status"])["cluster"].clone();
@@ -356,7 +356,7 @@ fn recover(dir: &Path, typed: &str) -> Output {
 }
 
 #[test]
-fn a_node_goes_on_alone_only_when_the_clusters_name_is_typed() {
+fn recover_requires_typing_the_cluster_name() {
     let node = Node::start();
     let token = node.dir.with_file_name("join.token");
     fs::write(&token, node.run(&["cluster", "token"]).stdout).unwrap();

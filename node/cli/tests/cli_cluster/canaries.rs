@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::captured_node::{CapturedNode, hits};
 use crate::node::{text, tollbook};
-use crate::watched::{Watched, hits};
 use crate::web;
 
 /// Name, owner flags and value: a header that gets replaced, its replacement, a user's own
@@ -41,10 +41,10 @@ fn server(heard: Arc<Mutex<Vec<String>>>) -> String {
 }
 
 #[test]
-fn no_secret_stands_in_any_byte_that_is_written() {
+fn no_secret_appears_in_any_file_or_output() {
     let home = tempfile::tempdir().unwrap();
-    let programs = "\n[programs]\nmode = \"unconfined\"\n";
-    let mut node = Watched::start(home.path().join("node"), &["init"], programs);
+    let executables = "\n[programs]\nmode = \"unconfined\"\n";
+    let mut node = CapturedNode::start(home.path().join("node"), &["init"], executables);
     for (name, owner, value) in KEPT {
         let set = [&["credential", "set", name, "--from", "env:VALUE"], owner].concat();
         assert!(node.run_with(&set, value).status.success());
@@ -99,7 +99,7 @@ fn no_secret_stands_in_any_byte_that_is_written() {
     assert_eq!(hits(home.path(), &[sealing.trim().to_owned()]), [key_file]);
 }
 
-fn call_servers(node: &Watched) {
+fn call_servers(node: &CapturedNode) {
     let heard = Arc::default();
     let url = server(Arc::clone(&heard)) + "/{stored:address}/mcp?key={stored:address}";
     let headers = [
@@ -108,7 +108,7 @@ fn call_servers(node: &Watched) {
     ];
     node.json(&[&["server", "add", "web", "--url", &url][..], &headers].concat());
     // A failing stdio server often prints its configuration.
-    let program = [
+    let executable = [
         "--stdio",
         "--",
         "/bin/sh",
@@ -118,7 +118,7 @@ fn call_servers(node: &Watched) {
     node.json(
         &[
             &["server", "add", "program", "--env=KEY: stored:variable"][..],
-            &program,
+            &executable,
         ]
         .concat(),
     );

@@ -3,7 +3,7 @@
 mod counts;
 mod everything;
 pub(crate) mod openapi;
-mod rehearsal;
+mod replay;
 mod review;
-mod second_person;
 mod sessions;
+mod two_person;

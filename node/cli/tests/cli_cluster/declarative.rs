@@ -11,20 +11,20 @@ use regex::Regex;
 use serde_json::json;
 
 use crate::node::text;
-use crate::tools::office::{Office, assert_has, tool};
+use crate::tools::fixture::{ClusterFixture, assert_has, tool};
 use crate::web;
 
 const OPEN: &str = "policies: {open: {document: {version: '1', default: allow}}}\n";
 
-fn stdout(office: &Office, arguments: &[&str]) -> String {
+fn stdout(office: &ClusterFixture, arguments: &[&str]) -> String {
     let output = office.nodes[0].run_with(arguments, "");
     assert!(output.status.success(), "{output:?}");
     text(&output.stdout)
 }
 
 /// A cluster with an object of each kind.
-fn populated() -> Office {
-    let office = Office::of(1, "");
+fn populated() -> ClusterFixture {
+    let office = ClusterFixture::of(1, "");
     office.run("credential set shop --from env:VALUE", 0);
     office.server(
         "shop --header X-Key:stored:shop",
@@ -33,9 +33,9 @@ fn populated() -> Office {
     office.agent("shop", &json!({"a": {"deny": "No."}}));
     let draft = office.file("draft.json", &json!({"version": "1"}));
     office.run(&format!("policy apply shop {draft} --shadow"), 0);
-    office.person("bob", "approver --server shop");
-    office.person("cat", "approver");
-    office.person("dan", "administrator");
+    office.user("bob", "approver --server shop");
+    office.user("cat", "approver");
+    office.user("dan", "administrator");
     office.run("audit capture all --retention 30d", 0);
     office.run("two-person loosens", 0);
     office
@@ -57,7 +57,7 @@ fn an_export_applied_to_an_empty_cluster_exports_the_same_and_a_second_apply_doe
     let json = source.file("all.json", &source.json("export"));
     for path in [folder, &source.file("all.yaml", &exported), &json] {
         source.run(&format!("plan {path} --prune"), 0);
-        let target = Office::of(1, "");
+        let target = ClusterFixture::of(1, "");
         assert_has(
             &target.run(&format!("plan {path}"), 3),
             "+ grant shop  (widens access)",
@@ -83,7 +83,7 @@ fn an_export_applied_to_an_empty_cluster_exports_the_same_and_a_second_apply_doe
 
 #[test]
 fn the_example_repository_applies() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/gitops/config");
     assert_has(
         &office.run(&format!("apply {}", config.display()), 0),
@@ -94,7 +94,7 @@ fn the_example_repository_applies() {
 
 #[test]
 fn objects_are_removed_only_with_prune_and_everything_only_with_a_further_flag() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("shop", &[json!([])]);
     office.agent("shop", &json!({}));
     let file = office.file("c.yaml", &OPEN);
@@ -118,14 +118,14 @@ fn objects_are_removed_only_with_prune_and_everything_only_with_a_further_flag()
 
 #[test]
 fn a_reviewed_plan_is_refused_once_the_cluster_or_the_files_have_changed() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let file = office.file("c.yaml", &OPEN);
     let id = || {
         let said = office.run(&format!("plan {file}"), 3);
         Regex::new(r"plan (\w+):").unwrap().captures(&said).unwrap()[1].to_owned()
     };
     let first = id();
-    office.person("bob", "reader");
+    office.user("bob", "reader");
     assert_has(
         &office.run(&format!("apply {file} --plan {first}"), 6),
         "TB-APPLY-OUTDATED",
@@ -138,11 +138,11 @@ fn a_reviewed_plan_is_refused_once_the_cluster_or_the_files_have_changed() {
 
 #[test]
 fn pinned_hashes_replace_trust_on_first_use() {
-    let source = Office::of(1, "");
+    let source = ClusterFixture::of(1, "");
     let server = source.server("s", &[json!([tool("a", ""), tool("b", "")])]);
     let file = source.file("c.yaml", &stdout(&source, &["export"]));
     server.lock().pages = vec![json!([tool("a", ""), tool("b", "changed"), tool("c", "")])];
-    let target = Office::of(1, "");
+    let target = ClusterFixture::of(1, "");
     target.run(&format!("apply {file}"), 0);
     let listed = target.agent("s", &json!({})).list();
     let shown = ["a", "b", "c"].map(|name| listed.contains(&format!(r#""name":"{name}""#)));
@@ -151,7 +151,7 @@ fn pinned_hashes_replace_trust_on_first_use() {
 
 #[test]
 fn a_token_works_at_its_servers_name_and_keeps_working_under_another_policy() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     for name in ["shop", "other"] {
         office.server(name, &[json!([tool("x", "")])]);
     }
@@ -176,9 +176,9 @@ fn a_token_works_at_its_servers_name_and_keeps_working_under_another_policy() {
 
 #[test]
 fn a_policy_has_authors_and_can_be_compared_and_rolled_back() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.apply("p", &json!({"first": {"deny": "No."}}));
-    let (_, ann) = office.person("ann", "administrator");
+    let (_, ann) = office.user("ann", "administrator");
     let file = office.file("p.json", &json!({"version": "1", "default": "allow"}));
     assert_has(
         &office.run(&format!("policy diff p {file}"), 0),
@@ -195,7 +195,7 @@ fn a_policy_has_authors_and_can_be_compared_and_rolled_back() {
 
 #[test]
 fn a_renamed_user_keeps_tokens_and_used_quota() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", "")])]);
     let limit = json!({"counter": "c", "scope": "owner", "window": "day", "max": 2});
     let agent = office.agent("s", &json!({"a": {"limits": [limit]}}));
@@ -222,9 +222,9 @@ fn a_renamed_user_keeps_tokens_and_used_quota() {
 
 #[test]
 fn a_plan_that_leaves_too_few_approvers_is_refused_and_one_warns_of_an_expiring_role() {
-    let office = Office::of(1, "");
-    office.person("bob", "approver --expires 3d");
-    office.person("cat", "approver");
+    let office = ClusterFixture::of(1, "");
+    office.user("bob", "approver --expires 3d");
+    office.user("cat", "approver");
     office.run("two-person always", 0);
     for roles in [
         "{}",

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use tollbook_audit::dir::make_witness_key;
+use tollbook_audit::dir::create_witness_key;
 
 use crate::node::{text, tollbook};
-use crate::tools::office::{Office, always_asks, assert_has, eventually, tool};
+use crate::tools::fixture::{ClusterFixture, always_asks, assert_has, eventually, tool};
 use crate::web::{self, Message};
 
 /// An HTTP receiver that responds with `status` and records the requests that it accepted.
@@ -64,12 +64,12 @@ impl Receiver {
     }
 }
 
-pub(crate) fn store(office: &Office, name: &str, value: &str) {
+pub(crate) fn store(office: &ClusterFixture, name: &str, value: &str) {
     let set = office.nodes[0].run_with(&["credential", "set", name, "--from", "env:VALUE"], value);
     assert!(set.status.success(), "{set:?}");
 }
 
-pub(crate) fn wait_until_exported(office: &Office) {
+pub(crate) fn wait_until_exported(office: &ClusterFixture) {
     let is_done = |all: Value| {
         all.as_array()
             .unwrap()
@@ -81,7 +81,7 @@ pub(crate) fn wait_until_exported(office: &Office) {
 
 #[test]
 fn an_export_waits_for_its_receiver_and_another_node_continues_it() {
-    let mut office = Office::of(3, "");
+    let mut office = ClusterFixture::of(3, "");
     office.server("s", &[json!([tool("a", "")])]);
     let (agent, receiver) = (office.agent("s", &json!({})), Receiver::new(401, 4000));
     store(&office, "token", "SECRET-CANARY");
@@ -151,7 +151,7 @@ fn an_export_waits_for_its_receiver_and_another_node_continues_it() {
 #[test]
 fn compare_names_the_records_that_a_copy_lacks_or_has_changed() {
     let folder = tempfile::tempdir().unwrap();
-    let office = Office::of(
+    let office = ClusterFixture::of(
         1,
         &format!("[export]\ndir = \"{}\"\n", folder.path().display()),
     );
@@ -200,7 +200,7 @@ fn compare_names_the_records_that_a_copy_lacks_or_has_changed() {
 
 #[test]
 fn tail_resumes_from_its_cursor_file() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let tail = format!(
         "audit tail --from 1 --output jsonl --cursor-file {}",
         office.file("cursor", &"")
@@ -228,7 +228,7 @@ fn tail_resumes_from_its_cursor_file() {
 }
 
 /// Slack and Teams, for pending approvals.
-fn add_chats(office: &Office) -> [Receiver; 2] {
+fn add_chats(office: &ClusterFixture) -> [Receiver; 2] {
     let [slack, teams] = [200, 200].map(|status| Receiver::new(status, 28_000));
     for (kind, receiver) in [("slack", &slack), ("teams", &teams)] {
         store(office, kind, &format!("{}/URL-CANARY", receiver.url));
@@ -244,7 +244,7 @@ fn add_chats(office: &Office) -> [Receiver; 2] {
 
 #[test]
 fn each_kind_of_notification_is_sent_once_without_arguments() {
-    let mut office = Office::of(1, "");
+    let mut office = ClusterFixture::of(1, "");
     let (hook, chats) = (Receiver::new(503, 28_000), add_chats(&office));
     store(&office, "key", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
     office.run(
@@ -290,7 +290,7 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
         "soon"
     );
     for approver in ["bob", "cat"] {
-        office.person(approver, "approver");
+        office.user(approver, "approver");
     }
     office.run("two-person always", 0);
     office.run("two-person never --break-glass Outage", 0);
@@ -313,7 +313,7 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
 }
 
 /// A hostile name stays text, and no secret appears anywhere.
-fn check_chats(office: &Office, hook: &Receiver, [slack, teams]: [Receiver; 2]) {
+fn check_chats(office: &ClusterFixture, hook: &Receiver, [slack, teams]: [Receiver; 2]) {
     let name = "<!channel> [x](http://y) {{DATE(1)}}";
     let token =
         office.nodes[0].json(&["role", "add", name, "--role", "administrator"])["token"].clone();
@@ -351,7 +351,7 @@ impl Drop for Running {
     }
 }
 
-fn start_witness(office: &Office, key: &Path) -> (Running, String) {
+fn start_witness(office: &ClusterFixture, key: &Path) -> (Running, String) {
     let mut command: Command = tollbook();
     command
         .args(["audit", "witness", "--listen", "127.0.0.1:0", "--key"])
@@ -374,9 +374,9 @@ fn start_witness(office: &Office, key: &Path) -> (Running, String) {
 
 #[test]
 fn every_node_gets_the_witnesss_signature_and_a_wrong_key_is_an_error() {
-    let office = Office::of(3, "");
+    let office = ClusterFixture::of(3, "");
     let [file, other] = ["witness.key", "other.key"].map(|name| office.home.path().join(name));
-    let [key, wrong] = [&file, &other].map(|it| make_witness_key(it, "auditor.example").unwrap());
+    let [key, wrong] = [&file, &other].map(|it| create_witness_key(it, "auditor.example").unwrap());
     let (_witness, url) = start_witness(&office, &file);
     office.run(
         &format!("destination add w --type witness --url {url} --key {wrong}"),
@@ -403,7 +403,7 @@ fn every_node_gets_the_witnesss_signature_and_a_wrong_key_is_an_error() {
 
 #[test]
 fn a_destination_that_could_not_work_or_would_leak_is_refused() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     store(&office, "plain", "not-a-secret-or-url");
     for (flags, why) in [
         ("--type file", "set `dir` under `[export]`"),
@@ -460,7 +460,7 @@ fn a_destination_that_could_not_work_or_would_leak_is_refused() {
 
 #[test]
 fn files_manage_destinations_and_a_restore_keeps_them() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let wanted = json!({
         "destinations": {"siem": {"type": "http", "url": Receiver::new(200, 1 << 20).url, "skip_existing": true}},
         "settings": {"retention": "365d"},
@@ -500,7 +500,7 @@ fn files_manage_destinations_and_a_restore_keeps_them() {
 
 #[test]
 fn metrics_can_be_scraped_by_any_address_but_not_by_any_name() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let admin = office.nodes[0].address("admin").replace("http://", "");
     for (host, status) in [
         ("10.1.2.3:7301", 200),
@@ -520,7 +520,7 @@ fn metrics_can_be_scraped_by_any_address_but_not_by_any_name() {
 
 #[test]
 fn a_json_log_has_only_json_even_when_the_node_does_not_start() {
-    let office = Office::of(1, "[log]\nformat = \"json\"\n");
+    let office = ClusterFixture::of(1, "[log]\nformat = \"json\"\n");
     let second = office.run("serve", 1);
     for line in office.nodes[0].log().lines().chain(second.lines()) {
         let line: Value = serde_json::from_str(line).expect(line);

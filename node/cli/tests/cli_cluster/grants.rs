@@ -63,7 +63,7 @@ fn a_rotated_token_is_printed_alone_and_keeps_the_grants_id() {
 }
 
 #[test]
-fn what_cannot_be_rotated_is_refused_with_its_code() {
+fn an_invalid_rotation_is_rejected_with_its_code() {
     let (node, _) = with_grant();
     node.json(&["grant", "create", "gone", "--server", "s"]);
     node.json(&["grant", "revoke", "gone"]);
@@ -110,7 +110,7 @@ fn race(node: &Node, line: &str, tag: &str, body: &str) -> Vec<(u16, Value)> {
 }
 
 #[test]
-fn of_many_who_change_the_same_at_once_one_wins_and_the_others_are_told() {
+fn one_concurrent_change_wins_and_the_others_get_a_conflict() {
     let (node, _) = with_grant();
     let won = |answers: &[(u16, Value)], status: u16, lost: u16, code: &str| {
         let mut others = answers.iter().filter(|(found, _)| *found != status);

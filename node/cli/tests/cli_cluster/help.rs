@@ -7,7 +7,7 @@ use crate::node::{text, tollbook};
 
 /// Set `TOLLBOOK_GOLDEN` to rewrite the file, then review the diff.
 #[test]
-fn help_is_what_the_golden_file_says() {
+fn help_matches_the_golden_file() {
     let mut shown = String::new();
     for arguments in [
         &["cluster"][..],

@@ -17,6 +17,8 @@ mod binary;
 #[cfg(test)]
 mod canaries;
 #[cfg(test)]
+mod captured_node;
+#[cfg(test)]
 mod console;
 #[cfg(test)]
 mod declarative;
@@ -48,7 +50,5 @@ mod sessions;
 mod tools;
 #[cfg(test)]
 mod vault;
-#[cfg(test)]
-mod watched;
 #[cfg(test)]
 mod web;

@@ -9,20 +9,20 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 
 use tollbook_raft::{CaCertificate, WallClock, ask_to_join};
-use tollbook_state::command::{Micros, SPEAKS};
+use tollbook_state::command::{MAX_CLUSTER_VERSION, Micros};
 use tollbook_storage::{Engine as _, FORMAT, MetaKey, Paths, Rocks};
 
 use crate::node::{Node, text, tollbook};
 
 #[test]
-fn the_status_of_a_cluster_of_one_says_how_its_node_does() {
+fn the_status_of_a_single_node_cluster_describes_its_node() {
     let node = Node::start();
     let status = node.json(&["cluster", "status"]);
     let origin = status["cluster"].as_str().unwrap();
     assert!(origin.starts_with("local/tollbook/"), "{status}");
     assert_eq!(
         (&status["leader"], &status["version"]),
-        (&json!(1), &json!(SPEAKS))
+        (&json!(1), &json!(MAX_CLUSTER_VERSION))
     );
     assert!(status["term"].as_u64().unwrap() >= 1, "{status}");
     let [one] = status["nodes"].as_array().unwrap().as_slice() else {
@@ -67,7 +67,7 @@ fn the_status_of_a_cluster_of_one_says_how_its_node_does() {
 }
 
 #[test]
-fn what_would_leave_no_cluster_is_refused_with_its_code() {
+fn an_impossible_membership_change_is_rejected_with_its_code() {
     let node = Node::start();
     let rows: [(&[&str], &str, &str); 7] = [
         (&["promote", "nope"], "TB-CLUSTER-NODE-UNKNOWN", "`nope`"),
@@ -94,7 +94,7 @@ fn what_would_leave_no_cluster_is_refused_with_its_code() {
 }
 
 #[test]
-fn a_change_that_is_true_already_changes_nothing() {
+fn promote_and_transfer_are_idempotent() {
     let node = Node::start();
     let name = node.json(&["cluster", "status"])["nodes"][0]["name"].clone();
     let name = name.as_str().unwrap();
@@ -110,7 +110,7 @@ fn a_change_that_is_true_already_changes_nothing() {
 
 /// The oldest join request format does not state the node's version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_program_older_than_the_cluster_does_not_join() {
+async fn a_version_older_than_the_cluster_cannot_join() {
     let node = Node::start();
     let authority = fs::read_to_string(node.dir.join("keys/ca.pem")).unwrap();
     let authority = CaCertificate::from_pem(&authority).unwrap();
@@ -133,7 +133,7 @@ async fn a_program_older_than_the_cluster_does_not_join() {
 }
 
 #[test]
-fn a_directory_that_a_newer_program_took_on_is_refused_and_left_alone() {
+fn a_data_directory_of_a_newer_version_is_rejected_and_left_unchanged() {
     let node = Node::start().stop();
     let paths = Paths {
         database: node.dir.join("db"),
@@ -148,15 +148,15 @@ fn a_directory_that_a_newer_program_took_on_is_refused_and_left_alone() {
             .unwrap();
         engine.sync().unwrap();
     };
-    let book = || fs::read(node.dir.join("log/seg/00000000000000000000.tbs")).unwrap();
-    let before = book();
+    let audit_log = || fs::read(node.dir.join("log/seg/00000000000000000000.tbs")).unwrap();
+    let before = audit_log();
     stamp(FORMAT + 1);
     let refused = node.run(&["serve"]);
     let said = text(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1), "{said}");
     assert!(said.contains("error[TB-NODE-OLD]: "), "{said}");
     assert!(said.contains("use a newer version"), "{said}");
-    assert_eq!(book(), before);
+    assert_eq!(audit_log(), before);
 }
 
 #[test]
@@ -239,7 +239,7 @@ fn raw(address: &str, request: &str) -> (u16, String) {
 }
 
 #[test]
-fn a_drained_node_takes_no_calls_but_changes_until_it_is_stopped() {
+fn a_drained_node_rejects_calls_but_accepts_admin_changes() {
     let node = Node::start();
     node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
     let grant = node.json(&["grant", "create", "g", "--server", "s"]);
@@ -294,7 +294,7 @@ fn a_drained_node_takes_no_calls_but_changes_until_it_is_stopped() {
 /// Two running nodes rotate the cluster CA. A join token from the old CA is rejected, and the nodes
 /// still reach each other after a restart.
 #[test]
-fn an_authority_is_changed_without_a_restart_and_outlives_one() {
+fn ca_rotation_needs_no_restart_and_survives_one() {
     let node = Node::start();
     let peer = node.json(&["cluster", "token"])["peer"].clone();
     let peer = peer.as_str().unwrap();

@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use serde_json::json;
 
 use crate::destinations::{Receiver, store};
-use crate::tools::office::{Agent, Office, assert_has, eventually, tool};
+use crate::tools::fixture::{Agent, ClusterFixture, assert_has, eventually, tool};
 
 /// Connects until the server `s` has an outage, which must then appear everywhere.
-fn assert_outage(office: &Office, agent: &Agent, reason: &str, cause: &str) {
+fn assert_outage(office: &ClusterFixture, agent: &Agent, reason: &str, cause: &str) {
     let series = format!("tollbook_server_outage{{server=\"s\",reason=\"{reason}\"}} 1");
     eventually(|| {
         agent.ask("initialize", &json!({"protocolVersion": "2025-03-26"}));
@@ -28,7 +28,7 @@ fn assert_outage(office: &Office, agent: &Agent, reason: &str, cause: &str) {
 
 #[test]
 fn a_removed_credential_is_an_outage_until_it_is_stored_again() {
-    let (office, chat) = (Office::of(1, ""), Receiver::new(200, 28_000));
+    let (office, chat) = (ClusterFixture::of(1, ""), Receiver::new(200, 28_000));
     store(&office, "url", &chat.url);
     office.run("destination add chat --type slack --credential url", 0);
     store(&office, "key", "value");
@@ -47,7 +47,7 @@ fn a_removed_credential_is_an_outage_until_it_is_stored_again() {
 
 #[test]
 fn a_deleted_file_is_an_outage_on_every_node() {
-    let office = Office::of(3, "");
+    let office = ClusterFixture::of(3, "");
     let file = office.file("key", &"value");
     fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
     office.server(&format!("s --header X-Key:file:{file}"), &[json!([])]);
@@ -59,7 +59,7 @@ fn a_deleted_file_is_an_outage_on_every_node() {
 
 #[test]
 fn a_stdio_server_that_does_not_start_is_an_outage() {
-    let office = Office::of(1, "[stdio]\nmode = \"unconfined\"\n");
+    let office = ClusterFixture::of(1, "[stdio]\nmode = \"unconfined\"\n");
     let server = json!({"servers": {"s": {"command": ["/bin/false"]}}});
     office.run(&format!("apply {}", office.file("s.json", &server)), 0);
     let agent = office.agent("s", &json!({}));
@@ -68,7 +68,7 @@ fn a_stdio_server_that_does_not_start_is_an_outage() {
 
 #[test]
 fn a_user_without_a_credential_and_a_server_without_grants_are_no_outage() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("new --header X-Key:stored:later", &[json!([])]);
     office.server("s --header X-Key:own:key", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
@@ -82,7 +82,7 @@ fn a_user_without_a_credential_and_a_server_without_grants_are_no_outage() {
 
 #[test]
 fn each_payload_that_is_not_captured_is_counted_and_reported() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     let assert_counts = |reason: &str, count: u32| {

@@ -57,7 +57,7 @@ fn verifies_as_pruned(dir: &Path) {
 }
 
 #[test]
-fn old_records_go_and_what_is_left_verifies_is_backed_up_and_joined() {
+fn a_pruned_log_verifies_and_supports_backups_and_new_members() {
     let node = furnished();
     // Each membership change starts a new segment.
     for name in ["one", "two"] {
@@ -106,7 +106,7 @@ fn old_records_go_and_what_is_left_verifies_is_backed_up_and_joined() {
 }
 
 #[test]
-fn a_backup_right_after_a_second_pruning_holds_together() {
+fn a_backup_right_after_a_second_pruning_verifies() {
     let node = furnished();
     for name in ["one", "two"] {
         joined(&node, name);

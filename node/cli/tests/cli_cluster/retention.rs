@@ -10,16 +10,16 @@ use tollbook_audit::dir::segments;
 use tollbook_audit::payload::expired_before;
 
 use crate::destinations::{Receiver, wait_until_exported};
-use crate::tools::office::{Office, assert_has, eventually, tool};
+use crate::tools::fixture::{ClusterFixture, assert_has, eventually, tool};
 
 const PRUNE: &str = "audit prune --before 2100-01-01 --yes";
 
 /// Two nodes. Each membership change has started a new segment.
-fn with_archive(archive: &Path) -> Office {
-    Office::of(2, &format!("[archive]\ndir = \"{}\"\n", archive.display()))
+fn with_archive(archive: &Path) -> ClusterFixture {
+    ClusterFixture::of(2, &format!("[archive]\ndir = \"{}\"\n", archive.display()))
 }
 
-fn wait_until_pruned(office: &Office) -> u64 {
+fn wait_until_pruned(office: &ClusterFixture) -> u64 {
     let before = eventually(|| office.records("prune").pop()?["before"].as_u64());
     for node in &office.nodes {
         eventually(|| (segments(&node.dir).unwrap()[0] == before).then_some(()));
@@ -32,7 +32,7 @@ fn age(record: &Value) -> Duration {
     time.elapsed().unwrap_or_default()
 }
 
-fn verify(office: &Office, archive: &Path, code: i32) -> String {
+fn verify(office: &ClusterFixture, archive: &Path, code: i32) -> String {
     office.run(
         &format!("audit verify --json --archive {}", archive.display()),
         code,
@@ -105,7 +105,7 @@ fn an_archive_that_cannot_take_a_segment_deletes_nothing() {
 
 #[test]
 fn an_export_that_is_behind_stops_pruning_until_it_is_overridden() {
-    let (office, receiver) = (Office::of(2, ""), Receiver::new(503, 1 << 20));
+    let (office, receiver) = (ClusterFixture::of(2, ""), Receiver::new(503, 1 << 20));
     office.run(
         &format!("destination add siem --type http --url {}", receiver.url),
         0,
@@ -125,7 +125,7 @@ fn an_export_that_is_behind_stops_pruning_until_it_is_overridden() {
 
 #[test]
 fn a_legal_hold_stops_pruning_erasure_and_payload_expiry() {
-    let office = Office::of(2, "");
+    let office = ClusterFixture::of(2, "");
     office.server("s", &[json!([tool("a", "")])]);
     office.agent("s", &json!({})).call("a", &json!({"x": 1}));
     assert_has(

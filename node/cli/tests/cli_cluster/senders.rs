@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 
 use tollbook_upstream::jws::{JwsKey, sha256_hex};
 
-use crate::tools::office::{Office, assert_has, content, events, eventually, result, tool, whole};
+use crate::tools::fixture::{
+    ClusterFixture, assert_has, content, events, eventually, result, tool, whole,
+};
 use crate::web;
 
 const CALL: &str = r#"{"jsonrpc":"2.0", "id":1,"method":"tools/call","params":{"name":"a"}}"#;
@@ -16,7 +18,7 @@ fn part(token: &str, at: usize) -> Value {
     serde_json::from_slice(&bytes.unwrap()).unwrap()
 }
 
-fn await_rejection(office: &Office, reason: &str) -> Value {
+fn await_rejection(office: &ClusterFixture, reason: &str) -> Value {
     eventually(|| {
         office
             .records("deny_auth")
@@ -25,7 +27,7 @@ fn await_rejection(office: &Office, reason: &str) -> Value {
     })
 }
 
-fn published_keys(office: &Office, node: usize) -> Vec<Value> {
+fn published_keys(office: &ClusterFixture, node: usize) -> Vec<Value> {
     let url = office.nodes[node].address("data") + "/.well-known/jwks.json";
     let all: Value = web::send("GET", &url, "", "").body.parse().unwrap();
     assert!(!all.to_string().contains(r#""d""#));
@@ -40,7 +42,7 @@ fn published_keys(office: &Office, node: usize) -> Vec<Value> {
 
 #[test]
 fn every_node_signs_the_exact_request_with_a_key_that_all_nodes_publish() {
-    let office = Office::of(3, "");
+    let office = ClusterFixture::of(3, "");
     let server = office.server("s --sign-requests", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     let published = |node| published_keys(&office, node);
@@ -105,7 +107,7 @@ fn every_node_signs_the_exact_request_with_a_key_that_all_nodes_publish() {
 /// `Refusal::NoSigningKey`
 #[test]
 fn a_node_that_cannot_sign_forwards_nothing_unsigned() {
-    let mut office = Office::of(1, "");
+    let mut office = ClusterFixture::of(1, "");
     let server = office.server("s --sign-requests", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     office.run("audit capture none --retention 1d --yes", 0);
@@ -121,7 +123,7 @@ fn a_node_that_cannot_sign_forwards_nothing_unsigned() {
 
 #[test]
 fn a_bound_token_works_only_from_its_networks_at_every_node_and_endpoint() {
-    let office = Office::of(3, "\n[http]\ntrusted_proxies = [\"127.0.0.1\"]\n");
+    let office = ClusterFixture::of(3, "\n[http]\ntrusted_proxies = [\"127.0.0.1\"]\n");
     office.server("s", &[json!([tool("a", "")])]);
     office.server("t", &[json!([tool("a", "")])]);
     office.apply("p", &json!({}));
@@ -165,7 +167,11 @@ fn a_bound_token_works_only_from_its_networks_at_every_node_and_endpoint() {
     office.run("audit verify", 0);
 }
 
-fn check_receipt(office: &Office, [response, request, export]: [&str; 3], code: i32) -> String {
+fn check_receipt(
+    office: &ClusterFixture,
+    [response, request, export]: [&str; 3],
+    code: i32,
+) -> String {
     let home = office.home.path().display();
     let last = response
         .lines()
@@ -188,7 +194,7 @@ fn check_receipt(office: &Office, [response, request, export]: [&str; 3], code: 
 
 #[test]
 fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let server = office.server("s", &[json!([tool("a", ""), tool("no", "")])]);
     let plain = office.agent("s", &json!({"no": {"deny": "no"}}));
     assert!(!plain.send("POST", CALL).contains("tollbook-receipt"));

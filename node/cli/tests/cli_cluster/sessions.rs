@@ -20,7 +20,7 @@ const META: &str = concat!(
 );
 
 /// A client's credentials for one grant.
-struct Holder {
+struct GrantClient {
     path: String,
     token: String,
 }
@@ -136,7 +136,7 @@ fn ask_back(stream: &mut TcpStream, asked: &Value) -> std::io::Result<()> {
     write!(stream, "id: two\ndata: {last}\n\n")
 }
 
-impl Holder {
+impl GrantClient {
     fn new(node: &Node, name: &str, server: &str) -> Self {
         let create = [
             "grant", "create", name, "--server", server, "--policy", "all",
@@ -231,13 +231,13 @@ fn set_up(node: &Node) {
 }
 
 #[test]
-fn a_session_goes_on_at_every_node_and_is_another_grants_at_none() {
+fn a_session_works_on_every_node_and_only_for_its_grant() {
     let mut nodes = three();
     set_up(&nodes[0]);
     let mut begun = Vec::new();
     for (server, word) in [("script", "hello"), ("http", "working")] {
-        let mine = Holder::new(&nodes[0], &format!("{server}-one"), server);
-        let theirs = Holder::new(&nodes[0], &format!("{server}-two"), server);
+        let mine = GrantClient::new(&nodes[0], &format!("{server}-one"), server);
+        let theirs = GrantClient::new(&nodes[0], &format!("{server}-two"), server);
         let session = mine.begin(&nodes[0]);
         for node in &nodes {
             let said = mine.ask(node, "POST", &session, &call("say"));
@@ -267,23 +267,23 @@ fn a_session_goes_on_at_every_node_and_is_another_grants_at_none() {
     assert!(unheard.body.contains("Server not initialized"));
     // A stdio server and its sessions end with their node. HTTP sessions continue.
     nodes[0].kill();
-    let [(program, lost), (http, kept)] = &begun[..] else {
+    let [(executable, lost), (http, kept)] = &begun[..] else {
         panic!("two sessions");
     };
-    let gone = program.ask(&nodes[1], "POST", lost, PING);
+    let gone = executable.ask(&nodes[1], "POST", lost, PING);
     assert_eq!(gone.status, 404, "{}", gone.body);
     assert_eq!(http.ask(&nodes[1], "POST", kept, PING).status, 200);
-    let anew = program.begin(&nodes[1]);
-    let said = program.ask(&nodes[2], "POST", &anew, &call("say"));
+    let renewed = executable.begin(&nodes[1]);
+    let said = executable.ask(&nodes[2], "POST", &renewed, &call("say"));
     assert!(said.body.contains("hello"), "{} {}", said.head, said.body);
 }
 
 #[test]
-fn a_task_is_its_grants_at_every_node() {
+fn task_ownership_is_enforced_on_every_node() {
     let nodes = three();
     set_up(&nodes[0]);
-    let [mine, theirs] = ["one", "two"].map(|name| Holder::new(&nodes[0], name, "http"));
-    let ask = |holder: &Holder, node: &Node, method: &str, name: &str, key: &str| {
+    let [mine, theirs] = ["one", "two"].map(|name| GrantClient::new(&nodes[0], name, "http"));
+    let ask = |holder: &GrantClient, node: &Node, method: &str, name: &str, key: &str| {
         let params = format!(r#"{{"{key}":"{name}",{META}}}"#);
         let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"{method}","params":{params}}}"#);
         let headers = format!(
@@ -303,11 +303,11 @@ fn a_task_is_its_grants_at_every_node() {
 }
 
 #[test]
-fn an_answer_finds_the_call_that_waits_for_it_from_every_node() {
+fn an_elicitation_response_reaches_its_call_from_every_node() {
     let nodes = three();
     set_up(&nodes[0]);
-    let mine = Holder::new(&nodes[0], "asked", "http");
-    let theirs = Holder::new(&nodes[0], "other", "http");
+    let mine = GrantClient::new(&nodes[0], "asked", "http");
+    let theirs = GrantClient::new(&nodes[0], "other", "http");
     let session = mine.begin(&nodes[0]);
     let mut reader = BufReader::new(mine.send(&nodes[0], "POST", &session, &call("ask")));
     let mut told = String::new();

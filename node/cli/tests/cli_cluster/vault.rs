@@ -306,13 +306,13 @@ esac
 "#;
 
 #[test]
-fn a_program_may_keep_the_key() {
+fn an_external_command_can_wrap_the_key() {
     let space = TempDir::new().unwrap();
-    let program = space.path().join("seal");
-    fs::write(&program, BOX).unwrap();
-    let runs = |mode| fs::set_permissions(&program, fs::Permissions::from_mode(mode)).unwrap();
+    let executable = space.path().join("seal");
+    fs::write(&executable, BOX).unwrap();
+    let runs = |mode| fs::set_permissions(&executable, fs::Permissions::from_mode(mode)).unwrap();
     runs(0o700);
-    let configuration = format!("\n[seal]\nprogram = \"{}\"\n", program.display());
+    let configuration = format!("\n[seal]\nprogram = \"{}\"\n", executable.display());
     let (node, server) = (Node::with(&configuration), Server::start());
     let grant = furnish(&node, &server);
     fs::remove_file(node.dir.join("keys/seal.key")).unwrap();

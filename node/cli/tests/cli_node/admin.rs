@@ -188,7 +188,7 @@ const ROWS: &[Row] = &[
 ];
 
 #[test]
-fn the_admin_plane_answers_each_bad_request_with_a_problem_and_changes_nothing() {
+fn the_admin_api_rejects_each_bad_request_with_a_problem_and_changes_nothing() {
     let node = Node::start();
     let before = node.json(&["server", "list"]);
     let token = node.token();
@@ -266,7 +266,7 @@ fn probes_need_no_token_and_metrics_do() {
 }
 
 #[test]
-fn a_change_of_another_revision_than_the_one_in_hand_is_refused() {
+fn a_change_with_a_stale_revision_is_rejected() {
     let node = Node::start();
     node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
     let token = node.token();
@@ -299,7 +299,7 @@ fn a_change_of_another_revision_than_the_one_in_hand_is_refused() {
 }
 
 #[test]
-fn a_policy_that_is_no_text_is_refused_and_the_one_in_force_stays() {
+fn a_malformed_policy_body_is_rejected_and_the_active_policy_stays() {
     let node = Node::start();
     node.json(&["policy", "apply", "p", &policy("shell-exec-unsafe.json")]);
     let put = |body: &[u8]| {

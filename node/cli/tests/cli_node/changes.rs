@@ -19,7 +19,7 @@ fn refused(node: &Node, line: &str, exit: i32, code: &str) {
 }
 
 #[test]
-fn a_server_moves_and_all_that_is_not_named_stays() {
+fn server_set_changes_only_the_named_fields() {
     let node = Node::start();
     let old = "server add pay --url https://old.example/mcp --network 10.0.0.0/8 --header";
     let old = [old.split(' ').collect(), vec!["Authorization: env:KEY"]].concat();
@@ -60,7 +60,7 @@ fn a_server_moves_and_all_that_is_not_named_stays() {
 }
 
 #[test]
-fn a_change_that_fits_no_server_changes_nothing() {
+fn an_invalid_server_change_changes_nothing() {
     let node = Node::start();
     changed(&node, "server add pay --url https://old.example/mcp");
     refused(
@@ -99,7 +99,7 @@ fn a_grant_is_given_more_time_until_it_is_revoked() {
 }
 
 #[test]
-fn a_policy_goes_once_no_live_grant_names_it() {
+fn a_policy_can_be_removed_once_no_active_grant_uses_it() {
     let node = Node::start();
     changed(&node, "server add s --url http://127.0.0.1:9/");
     node.json(&["policy", "apply", "p", &policy("shell-exec-unsafe.json")]);

@@ -62,7 +62,7 @@ fn holders(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 #[test]
-fn a_client_s_server_goes_behind_the_gate_and_back() {
+fn import_moves_a_server_behind_the_gateway_and_undo_restores_it() {
     let (node, home) = (Node::start(), Home::new());
     let looked = home.import(&node, &[]);
     assert_eq!(looked.status.code(), Some(3), "{looked:?}");

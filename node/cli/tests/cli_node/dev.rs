@@ -58,7 +58,7 @@ fn while_running<T>(
 }
 
 #[test]
-fn a_kept_directory_has_the_same_endpoint_and_token_unless_they_cannot_be_had() {
+fn a_restart_keeps_the_endpoint_and_token_when_possible() {
     let space = TempDir::new().unwrap();
     let dir = space.path().join("trial");
     let (endpoint, token, first) = start(&dir, &["grant", "show", "dev"]);
@@ -100,7 +100,7 @@ fn under_two_person_control_it_starts_without_changes_or_says_why_it_cannot() {
 }
 
 #[test]
-fn the_admin_token_approves_sample_calls_but_is_no_second_person() {
+fn the_admin_token_approves_sample_calls_but_not_under_two_person_approval() {
     let space = TempDir::new().unwrap();
     let dir = space.path().join("trial");
     while_running(&dir, &["--sample-data"], || {

@@ -13,7 +13,7 @@ use crate::node::{Node, policy, text};
 const HUNDRED_MEGABYTES: usize = 100 << 20;
 
 #[test]
-fn a_policy_that_is_refused_leaves_the_one_in_force() {
+fn a_rejected_policy_leaves_the_active_one_unchanged() {
     let node = Node::start();
     let good = policy("refund-over-100-unsafe.json");
     let applied = node.json(&["policy", "apply", "p", &good]);

@@ -126,7 +126,7 @@ fn each_call_of_a_run_is_in_its_report_and_no_other() {
 }
 
 #[test]
-fn a_gate_is_measured_in_turns_with_its_server_and_the_token_is_nowhere() {
+fn a_gateway_is_compared_with_its_server_and_the_token_is_never_shown() {
     let dev = Dev::start();
     let folder = TempDir::new().unwrap();
     let at = |name: &str| folder.path().join(name).display().to_string();
@@ -277,7 +277,7 @@ fn answer(id: &Value, result: &Value) -> Act {
 }
 
 #[test]
-fn a_server_that_is_down_slow_or_none_is_said_to_be_so_before_anything_is_measured() {
+fn a_down_slow_or_failing_server_is_reported_before_measuring() {
     let closed = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -310,7 +310,7 @@ fn a_server_that_is_down_slow_or_none_is_said_to_be_so_before_anything_is_measur
 }
 
 #[test]
-fn what_is_no_mcp_server_or_wants_a_token_is_told_apart() {
+fn a_non_mcp_server_and_a_missing_token_get_different_errors() {
     let page = |status: &'static str| {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
@@ -331,7 +331,7 @@ fn what_is_no_mcp_server_or_wants_a_token_is_told_apart() {
 }
 
 #[test]
-fn each_wrong_or_lost_answer_is_counted_as_what_it_is() {
+fn each_wrong_or_lost_response_is_counted_by_kind() {
     // Call 0 is the check before the run.
     let url = serve(|call, id| match call % 10 {
         3 => Act::Close,
@@ -390,7 +390,7 @@ fn calls_that_no_connection_was_free_for_are_not_forgotten() {
 }
 
 #[test]
-fn what_cannot_be_meant_is_refused_with_what_can() {
+fn invalid_arguments_are_rejected() {
     let folder = TempDir::new().unwrap();
     let admin = folder.path().join("admin").display().to_string();
     fs::write(&admin, "no token\nat all").unwrap();

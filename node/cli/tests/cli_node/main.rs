@@ -20,11 +20,11 @@ mod export;
 mod hostile;
 #[cfg(test)]
 mod load;
+#[cfg(test)]
+mod misconfiguration;
 mod node;
 #[cfg(test)]
-mod outside;
-#[cfg(test)]
-mod programs;
+mod stdio_servers;
 #[cfg(test)]
 mod tls;
 #[cfg(test)]
@@ -53,7 +53,7 @@ fn history_is(node: &Node, applied: &[&Value]) {
 }
 
 #[test]
-fn a_gate_is_made_used_and_closed_by_commands() {
+fn servers_policies_and_grants_are_managed_by_commands() {
     let node = Node::start();
     let server = node.json(&["server", "add", "pay", "--url", "http://127.0.0.1:9/mcp"]);
     let id = server["id"].as_str().unwrap();
@@ -117,8 +117,8 @@ fn a_gate_is_made_used_and_closed_by_commands() {
         .output();
     let verified = verified.unwrap();
     assert_eq!(verified.status.code(), Some(0), "{verified:?}");
-    let book = fs::read_dir(node.dir.join("log/seg")).unwrap();
-    for segment in book {
+    let audit_log = fs::read_dir(node.dir.join("log/seg")).unwrap();
+    for segment in audit_log {
         let bytes = fs::read(segment.unwrap().path()).unwrap();
         let secret = token.trim_end().as_bytes();
         assert!(!bytes.windows(secret.len()).any(|window| window == secret));
@@ -372,7 +372,7 @@ fn the_environment_names_the_node_and_flags_override_it() {
 }
 
 #[test]
-fn the_book_is_searched_by_what_records_say_and_followed_as_it_grows() {
+fn the_audit_log_can_be_searched_and_followed() {
     let node = Node::start();
     node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
     let grant = node.json(&["grant", "create", "g", "--server", "s"]);

@@ -6,7 +6,7 @@ use std::path::Path;
 use tempfile::TempDir;
 
 use crate::node::{Node, text, tollbook};
-use crate::programs::Gate;
+use crate::stdio_servers::Gateway;
 
 /// A certificate for this machine in `gate.pem`, its key in `gate.key`, and a copy for clients.
 pub(crate) fn certify(folder: &Path, copy: &str) {
@@ -22,22 +22,22 @@ fn clients_are_shown_a_certificate_and_the_new_one_once_there_is_one() {
     certify(folder.path(), "one.pem");
     let at = |name: &str| folder.path().join(name);
     let (certificate, key) = (at("gate.pem"), at("gate.key"));
-    let gate = Gate::with(&format!(
+    let gateway = Gateway::with(&format!(
         "[tls]\ncertificate = \"{}\"\nkey = \"{}\"\n",
         certificate.display(),
         key.display()
     ));
-    let mut client = gate.connect("one", Some(&at("one.pem")));
+    let mut client = gateway.connect("one", Some(&at("one.pem")));
     assert_eq!(client.begin()["result"]["serverInfo"]["name"], "sh");
     assert_eq!(client.text("say"), "hello");
     // A client that does not trust the certificate sends nothing.
     certify(folder.path(), "two.pem");
-    let mut stranger = gate.connect("two", Some(Path::new("/dev/null")));
+    let mut stranger = gateway.connect("two", Some(Path::new("/dev/null")));
     assert_eq!(stranger.begin()["error"]["code"], -31_006);
     let mut tries = 0;
-    gate.until("the new certificate", |gate| {
+    gateway.until("the new certificate", |gateway| {
         tries += 1;
-        let mut client = gate.connect(&format!("new-{tries}"), Some(&at("two.pem")));
+        let mut client = gateway.connect(&format!("new-{tries}"), Some(&at("two.pem")));
         client.begin()["result"]["serverInfo"]["name"] == "sh"
     });
 }
@@ -69,7 +69,7 @@ fn a_node_takes_no_tokens_in_the_clear_from_other_machines() {
 }
 
 #[test]
-fn the_admin_plane_is_encrypted_where_that_is_asked_for() {
+fn the_admin_api_uses_tls_when_configured() {
     let folder = TempDir::new().unwrap();
     certify(folder.path(), "one.pem");
     let at = |name: &str| folder.path().join(name).display().to_string();

@@ -69,12 +69,12 @@ impl Drop for Witness {
 
 /// A command for `tollbook-verify`, which is next to the `tollbook` binary.
 fn verifier() -> Command {
-    let program = crate::binary::path();
-    Command::new(program.with_file_name("tollbook-verify"))
+    let executable = crate::binary::path();
+    Command::new(executable.with_file_name("tollbook-verify"))
 }
 
 #[test]
-fn a_witness_signs_for_whoever_shows_that_the_log_grew() {
+fn a_witness_cosigns_a_checkpoint_with_a_valid_consistency_proof() {
     let node = Node::start().stop();
     let (dir, trust) = (&node.dir, node.dir.join("trust.policy"));
     let made = verifier()
@@ -149,7 +149,7 @@ fn go_on(dir: &Path) {
 }
 
 #[test]
-fn who_asks_for_a_forked_log_is_told_of_the_fork() {
+fn attaching_a_forked_log_reports_the_fork() {
     let node = Node::start().stop();
     let dir = &node.dir;
     let made = verifier()

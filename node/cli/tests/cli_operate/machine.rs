@@ -26,7 +26,7 @@ pub(crate) struct Machine {
 
 /// The result of a finished command.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct FinishedCommand {
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
@@ -62,9 +62,9 @@ pub(crate) fn tollbook() -> Command {
     command
 }
 
-pub(crate) fn ran(command: &mut Command) -> Ran {
+pub(crate) fn ran(command: &mut Command) -> FinishedCommand {
     let output = command.output().unwrap();
-    Ran {
+    FinishedCommand {
         code: output.status.code().unwrap(),
         stdout: String::from_utf8(output.stdout).unwrap(),
         stderr: String::from_utf8(output.stderr).unwrap(),
@@ -224,7 +224,7 @@ impl Machine {
     }
 
     /// Runs a command against this node. Its arguments are separated by spaces.
-    pub(crate) fn run(&self, arguments: &str) -> Ran {
+    pub(crate) fn run(&self, arguments: &str) -> FinishedCommand {
         ran(tollbook()
             .args(arguments.split(' '))
             .arg("--dir")

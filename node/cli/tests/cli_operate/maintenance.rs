@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::process::Command;
 
-use crate::machine::{Machine, Ran, SECRET, assert_has, free_ports, ran, tollbook};
+use crate::machine::{FinishedCommand, Machine, SECRET, assert_has, free_ports, ran, tollbook};
 
 /// A node with the credential `api`, its `backup` and its `recovery.key`.
 fn backed_up() -> Machine {
@@ -24,7 +24,7 @@ fn backed_up() -> Machine {
 }
 
 /// Pipes `tar -c ARGUMENTS`, run in the old node's folder, into a restore of the new node.
-fn restore(old: &Machine, arguments: &[&str], new: &Machine) -> Ran {
+fn restore(old: &Machine, arguments: &[&str], new: &Machine) -> FinishedCommand {
     let (archive, temporary) = (old.path("backup.tar"), new.path("tmp"));
     let mut tar = Command::new("tar");
     tar.current_dir(old.path("")).args(["-cf", &archive]);

@@ -111,7 +111,7 @@ fn the_metrics_and_the_audit_log_name_version_and_commit() {
 }
 
 #[test]
-fn an_empty_variable_keeps_commands_away_from_a_packaged_node() {
+fn an_empty_tollbook_dir_disables_the_packaged_default_directory() {
     let refused = ran(tollbook().args(["grant", "list"]));
     assert_eq!(refused.code, 2);
     assert_has(&refused.stderr, "error[TB-CLIENT-NO-NODE]");

@@ -56,7 +56,7 @@ fn refused(output: &Output, what: &str) {
 }
 
 #[test]
-fn no_policy_is_refused_by_every_command() {
+fn every_command_rejects_a_file_that_is_not_a_policy() {
     let space = TempDir::new().unwrap();
     let call = data("eval/calls.jsonl");
     let (good, call) = (data("fmt/laid.json"), call.to_str().unwrap());
@@ -97,7 +97,7 @@ fn no_policy_is_refused_by_every_command() {
 }
 
 #[test]
-fn no_call_is_malformed_and_nothing_worse() {
+fn a_file_that_is_not_a_call_is_reported_as_malformed() {
     let space = TempDir::new().unwrap();
     let policy = data("eval/refunds.json");
     let policy = policy.to_str().unwrap();
@@ -166,7 +166,7 @@ fn a_policy_of_thousands_of_rules_is_traced_and_diffed() {
 }
 
 #[test]
-fn a_policy_that_would_be_too_large_laid_out_is_left_alone() {
+fn a_policy_that_would_be_too_large_when_formatted_is_left_unchanged() {
     let space = TempDir::new().unwrap();
     let file = space.path().join("packed.json");
     let value = vec!["1"; 90_000].join(",");
@@ -186,7 +186,7 @@ fn a_policy_that_would_be_too_large_laid_out_is_left_alone() {
 }
 
 #[test]
-fn calls_are_read_in_their_ordinary_forms_and_any_other_is_no_success() {
+fn common_call_file_formats_are_accepted_and_others_fail() {
     let space = TempDir::new().unwrap();
     let write = |name: &str, bytes: &[u8]| {
         fs::write(space.path().join(name), bytes).unwrap();

@@ -104,7 +104,7 @@ fn checking_and_errors_leave_every_file_as_it_was() {
 }
 
 #[test]
-fn a_folder_that_takes_no_file_leaves_the_old_one() {
+fn a_read_only_folder_leaves_the_file_unchanged() {
     // No file can be created there, not even by root.
     let output = run(&["policy", "fmt", "/proc/self/status"]);
     assert_ne!(code(&output), 0);

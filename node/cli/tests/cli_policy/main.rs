@@ -20,11 +20,11 @@ mod binary;
 #[cfg(test)]
 mod client_check;
 #[cfg(test)]
+mod decisions;
+#[cfg(test)]
 mod fmt;
 #[cfg(test)]
 mod schema;
-#[cfg(test)]
-mod verdicts;
 
 fn tollbook(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary::path());
@@ -118,12 +118,12 @@ fn without_digests(text: &str) -> String {
 }
 
 #[test]
-fn eval_shows_how_each_verdict_comes_about() {
+fn eval_explains_each_decision() {
     assert!(every_command_of("eval") >= 4);
 }
 
 #[test]
-fn cases_say_what_is_not_as_expected_and_what_no_case_reaches() {
+fn policy_test_reports_failures_and_uncovered_rules() {
     assert!(every_command_of("test") >= 13);
 }
 

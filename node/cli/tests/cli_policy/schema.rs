@@ -22,7 +22,7 @@ fn schema() -> Value {
 fn is_valid(root: &Value, schema: &Value, value: &Value) -> bool {
     let keywords = schema.as_object().unwrap().iter();
     keywords.into_iter().all(|(keyword, wanted)| {
-        let at = At {
+        let at = KeywordContext {
             root,
             schema,
             wanted,
@@ -45,13 +45,13 @@ fn is_valid(root: &Value, schema: &Value, value: &Value) -> bool {
 }
 
 /// A keyword's value, with its enclosing schema and the root schema.
-struct At<'s> {
+struct KeywordContext<'s> {
     root: &'s Value,
     schema: &'s Value,
     wanted: &'s Value,
 }
 
-impl At<'_> {
+impl KeywordContext<'_> {
     fn sub(&self, schema: &Value, value: &Value) -> bool {
         is_valid(self.root, schema, value)
     }
@@ -226,7 +226,7 @@ const BEYOND_STRUCTURE: [&str; 7] = [
 ];
 
 #[test]
-fn what_loads_is_valid_and_what_is_built_wrongly_is_not() {
+fn the_schema_accepts_valid_policies_and_rejects_structural_errors() {
     let schema = schema();
     let (mut loaded, mut refused) = (0, 0);
     for (policy, errors) in corpus() {
@@ -397,7 +397,7 @@ fn the_schema_knows_the_operators_and_words_that_the_checker_knows() {
 }
 
 #[test]
-fn a_value_goes_by_its_operator() {
+fn the_operator_determines_the_type_of_its_value() {
     let schema = schema();
     let condition = schema.pointer("/$defs/condition").unwrap();
     for (op, good, bad) in [

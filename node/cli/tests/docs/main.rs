@@ -135,9 +135,9 @@ fn a_wrong_example_fails_at_its_line() {
 }
 
 #[test]
-fn the_policies_of_the_policy_page_load_and_judge_as_it_says() {
+fn the_policy_references_examples_load_and_evaluate_as_documented() {
     let mut policy: Option<(Policy, Counters)> = None;
-    let mut judged = 0;
+    let mut evaluated = 0;
     for (tag, body) in blocks(&page("docs/reference/policy.md")) {
         match tag.as_str() {
             "json policy" => {
@@ -147,8 +147,8 @@ fn the_policies_of_the_policy_page_load_and_judge_as_it_says() {
             "text eval" => {
                 let (policy, counters) = policy.as_mut().expect("a policy stands before its calls");
                 for line in body.lines() {
-                    judge(policy, counters, line);
-                    judged += 1;
+                    evaluate(policy, counters, line);
+                    evaluated += 1;
                 }
             }
             other => assert!(
@@ -157,11 +157,11 @@ fn the_policies_of_the_policy_page_load_and_judge_as_it_says() {
             ),
         }
     }
-    assert!(judged > 40, "the page has examples");
+    assert!(evaluated > 40, "the page has examples");
 }
 
 /// Checks one example line: decision, rule or `-`, tool and arguments.
-fn judge(policy: &Policy, counters: &mut Counters, line: &str) {
+fn evaluate(policy: &Policy, counters: &mut Counters, line: &str) {
     let (verdict, rest) = line.split_once(' ').expect("a verdict");
     let (rule, rest) = rest.trim_start().split_once(' ').expect("a rule or `-`");
     let (tool, arguments) = rest

@@ -84,7 +84,7 @@ fn the_page_of_settings_has_each_key_with_its_default_and_no_other() {
 }
 
 #[test]
-fn every_stable_code_is_explained_and_none_that_is_not_there() {
+fn the_error_reference_lists_exactly_the_existing_codes() {
     let mut codes = BTreeSet::new();
     for entry in fs::read_dir(root().join("node")).expect("the folder is there") {
         let sources = entry.expect("it can be listed").path().join("src");

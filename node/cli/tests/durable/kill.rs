@@ -16,8 +16,8 @@ use tollbook_audit::dir::segments;
 use tollbook_audit::frame::next_frame;
 use tollbook_upstream::clock::Clock;
 
-use crate::book::{outcomes, records, verdict};
-use crate::line::{Line, traceparent};
+use crate::audit_log::{outcomes, records, verdict};
+use crate::connection::{BlockingClient, traceparent};
 
 const KILLS: u64 = 50;
 const CLIENTS: u64 = 8;
@@ -96,13 +96,13 @@ fn serve(stream: TcpStream, seen: &Mutex<BTreeMap<String, u64>>) -> Option<()> {
 }
 
 /// A gateway process.
-struct Gate {
+struct Gateway {
     child: Child,
     // Drains stderr, so that the node never blocks on its process log.
     _stderr: std::thread::JoinHandle<()>,
 }
 
-impl Gate {
+impl Gateway {
     fn start(dir: &Path, frames: &Path) -> Self {
         let mut child = Command::new(crate::binary::path())
             .args(["serve", "--dir"])
@@ -174,25 +174,25 @@ fn fifty_kills_lose_nothing_and_forward_nothing_without_its_intent() {
         "--admin",
         "127.0.0.1:0",
     ]);
-    let gate = Gate::start(&dir, &frames);
+    let gateway = Gateway::start(&dir, &frames);
     let (endpoint, token) = set_up(home.path(), at, &witness);
-    gate.stop();
+    gateway.stop();
 
     let next = AtomicU64::new(1);
     let mut answered = BTreeMap::new();
     for turn in 0..KILLS {
-        let gate = Gate::start(&dir, &frames);
+        let gateway = Gateway::start(&dir, &frames);
         // Half of the kills happen during calls, and half between them.
         let amid = turn % 2 == 0;
         let count = ANSWERS + turn % 7 * 5;
-        answered.extend(load(&endpoint, &token, &next, count, gate, amid));
+        answered.extend(load(&endpoint, &token, &next, count, gateway, amid));
         let now = verdict(&dir);
         assert!(
             ["valid", "exceptions"].contains(&now.as_str()),
             "turn {turn}: {now}"
         );
     }
-    Gate::start(&dir, &frames).stop();
+    Gateway::start(&dir, &frames).stop();
     account_for(&dir, &frames, &witness, &answered);
 }
 
@@ -230,7 +230,7 @@ fn load(
     token: &str,
     next: &AtomicU64,
     count: u64,
-    gate: Gate,
+    gateway: Gateway,
     amid: bool,
 ) -> BTreeMap<u64, bool> {
     let answers = Mutex::new(BTreeMap::new());
@@ -240,7 +240,7 @@ fn load(
     let idle = std::thread::scope(|scope| {
         for _ in 0..CLIENTS {
             scope.spawn(|| {
-                let Ok(mut line) = Line::open(endpoint, token) else {
+                let Ok(mut line) = BlockingClient::open(endpoint, token) else {
                     return;
                 };
                 while !stop.load(Ordering::SeqCst) {
@@ -262,16 +262,16 @@ fn load(
             std::thread::yield_now();
         }
         if amid {
-            gate.kill();
+            gateway.kill();
             stop.store(true, Ordering::SeqCst);
             None
         } else {
             stop.store(true, Ordering::SeqCst);
-            Some(gate)
+            Some(gateway)
         }
     });
-    if let Some(gate) = idle {
-        gate.kill();
+    if let Some(gateway) = idle {
+        gateway.kill();
     }
     answers.into_inner().unwrap()
 }
@@ -339,13 +339,13 @@ fn account_for(dir: &Path, frames: &Path, witness: &Witness, answered: &BTreeMap
 
 /// Checks that every frame that was reported when applied is in the segments exactly once.
 fn check_frames(dir: &Path, reported: &Path) {
-    let mut in_book: BTreeMap<u64, String> = BTreeMap::new();
+    let mut in_audit_log: BTreeMap<u64, String> = BTreeMap::new();
     for first in segments(dir).unwrap() {
         let bytes = std::fs::read(dir.join(format!("log/seg/{first:020}.tbs"))).unwrap();
         let mut rest = bytes.as_slice();
         while let Some(frame) = next_frame(rest).unwrap() {
             let hash = tollbook_audit::hex(&frame.hash);
-            assert!(in_book.insert(frame.header.frame_no, hash).is_none());
+            assert!(in_audit_log.insert(frame.header.frame_no, hash).is_none());
             rest = &rest[frame.bytes.len()..];
         }
     }
@@ -359,7 +359,9 @@ fn check_frames(dir: &Path, reported: &Path) {
         };
         if hash.len() == 64 {
             assert_eq!(
-                in_book.get(&number.parse().unwrap()).map(String::as_str),
+                in_audit_log
+                    .get(&number.parse().unwrap())
+                    .map(String::as_str),
                 Some(hash)
             );
             count += 1;

@@ -1,14 +1,14 @@
 //! Invariants of quotas, grants and the audit log under concurrent calls and process crashes.
 
+#[cfg(test)]
+mod audit_log;
 #[path = "../binary/mod.rs"]
 mod binary;
 #[cfg(test)]
-mod book;
+mod concurrency;
 #[cfg(test)]
-mod crowd;
+mod connection;
 #[cfg(test)]
 mod kill;
-#[cfg(test)]
-mod line;
 #[cfg(test)]
 mod signers;

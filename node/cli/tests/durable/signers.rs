@@ -8,13 +8,13 @@ use tollbook_audit::note::Note;
 use tollbook_audit::trust::{Trust, cluster_text};
 use tollbook_control::config::Config;
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_control::node::{NodeError, Running, StartOptions};
+use tollbook_control::node::{NodeError, ServingNode, StartOptions};
 use tollbook_raft::{Cluster, ClusterOptions};
 use tollbook_state::command::{Command, Genesis};
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::clock::Clock;
 
-use crate::book::records;
+use crate::audit_log::records;
 
 fn made(home: &Path) -> (Dir, Config) {
     let text = "[node]\nid = 1\n[cluster]\norigin = \"local/tollbook/x\"\n\
@@ -25,7 +25,7 @@ fn made(home: &Path) -> (Dir, Config) {
 }
 
 async fn lived(dir: &Dir, config: &Config) -> Result<(), NodeError> {
-    let running = Running::start(dir.clone(), config.clone(), StartOptions::default()).await?;
+    let running = ServingNode::start(dir.clone(), config.clone(), StartOptions::default()).await?;
     running.stop().await;
     Ok(())
 }
@@ -52,7 +52,7 @@ fn check_signed(dir: &Dir) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_nodes_notes_carry_both_its_signatures() {
+async fn a_single_nodes_checkpoints_carry_both_its_signatures() {
     let home = tempfile::tempdir().unwrap();
     let (dir, config) = made(home.path());
     let trusted = std::fs::read(dir.trust_policy()).unwrap();
@@ -74,7 +74,7 @@ async fn a_node_that_has_diverged_does_not_start() {
     let home = tempfile::tempdir().unwrap();
     let (dir, config) = made(home.path());
     lived(&dir, &config).await.unwrap();
-    dir.keep_divergence(&tollbook_raft::Divergence {
+    dir.store_divergence(&tollbook_raft::Divergence {
         size: 2,
         own: [1; 32],
         other: [2; 32],
@@ -92,7 +92,7 @@ async fn a_node_that_has_diverged_does_not_start() {
 /// Uses a data directory from before nodes cosigned, with no node key in its files or in the
 /// membership.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_an_earlier_program_is_told_the_nodes_key() {
+async fn a_cluster_from_an_earlier_version_learns_the_nodes_key() {
     let home = tempfile::tempdir().unwrap();
     let (dir, config) = made(home.path());
     std::fs::remove_file(dir.root().join("keys/node.key")).unwrap();
@@ -120,7 +120,7 @@ async fn a_cluster_of_an_earlier_program_is_told_the_nodes_key() {
     cluster.shutdown().await;
     drop(cluster);
 
-    let running = Running::start(dir.clone(), config.clone(), StartOptions::default()).await;
+    let running = ServingNode::start(dir.clone(), config.clone(), StartOptions::default()).await;
     let running = running.unwrap();
     let key = dir.node_key().unwrap().verifier().to_string();
     let told = || running.node.cluster.status().members[&1].peer.verifier_key == key;

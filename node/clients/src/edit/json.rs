@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 
-use super::{Moved, TextEdit, arguments, authorization, prompt};
+use super::{EntryRewrite, TextEdit, arguments, authorization, prompt};
 use crate::classify::{ADDRESSES, address_of};
 use crate::client::{Client, TokenReference};
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 
 /// The edit for one field of an imported entry.
-enum Fate {
+enum FieldEdit {
     Becomes(String),
     Goes,
     Stays,
@@ -18,7 +18,7 @@ enum Fate {
 pub(super) fn change(
     client: Client,
     text: &str,
-    moved: &Moved<'_, '_>,
+    moved: &EntryRewrite<'_, '_>,
     changes: &mut Vec<TextEdit>,
 ) {
     let members = moved.entry.node.members();
@@ -27,28 +27,30 @@ pub(super) fn change(
     };
     let fates = members.iter().map(|member| {
         if member.start == address.start {
-            Fate::Becomes(way(client, text, moved, address))
+            FieldEdit::Becomes(way(client, text, moved, address))
         } else {
             fate(client, moved, member)
         }
     });
-    let fates: Vec<Fate> = fates.collect();
-    let last_kept = fates.iter().rposition(|fate| !matches!(fate, Fate::Goes));
+    let fates: Vec<FieldEdit> = fates.collect();
+    let last_kept = fates
+        .iter()
+        .rposition(|fate| !matches!(fate, FieldEdit::Goes));
     // A removed field takes its trailing comma with it; at the end, its leading comma.
     let mut kept_end = moved.entry.node.place.start + 1;
     for (index, (member, fate)) in members.iter().zip(fates).enumerate() {
         let place = member.start..member.node.place.end;
         let (start, end, new) = match fate {
-            Fate::Stays => {
+            FieldEdit::Stays => {
                 kept_end = place.end;
                 continue;
             }
-            Fate::Becomes(new) => {
+            FieldEdit::Becomes(new) => {
                 kept_end = place.end;
                 (place.start, place.end, new)
             }
-            Fate::Goes if Some(index) > last_kept => (kept_end, place.end, String::new()),
-            Fate::Goes => {
+            FieldEdit::Goes if Some(index) > last_kept => (kept_end, place.end, String::new()),
+            FieldEdit::Goes => {
                 let next = members.get(index + 1).map_or(place.end, |next| next.start);
                 (place.start, next, String::new())
             }
@@ -58,13 +60,18 @@ pub(super) fn change(
 }
 
 /// The replacement for the URL field, plus any missing fields that are needed to send a token.
-fn way(client: Client, text: &str, moved: &Moved<'_, '_>, address: &TreeMember<'_>) -> String {
+fn way(
+    client: Client,
+    text: &str,
+    moved: &EntryRewrite<'_, '_>,
+    address: &TreeMember<'_>,
+) -> String {
     let has = |name: &str| {
         let mut members = moved.entry.node.members().iter();
         members.any(|member| &*member.name == name)
     };
     let (name, to) = match client.reference() {
-        TokenReference::Connect => ("command", &moved.link.program),
+        TokenReference::Connect => ("command", &moved.link.executable),
         TokenReference::Prompt | TokenReference::Variable(..) | TokenReference::VariableByName => {
             // Gemini would treat `url` as an SSE server.
             let is_gemini = client == Client::Gemini;
@@ -85,7 +92,7 @@ fn way(client: Client, text: &str, moved: &Moved<'_, '_>, address: &TreeMember<'
 }
 
 /// The field with which the client sends the token.
-fn token(client: Client, moved: &Moved<'_, '_>) -> String {
+fn token(client: Client, moved: &EntryRewrite<'_, '_>) -> String {
     if client.reference() == TokenReference::Connect {
         return format!("\"args\": {}", arguments(&moved.link));
     }
@@ -94,18 +101,18 @@ fn token(client: Client, moved: &Moved<'_, '_>) -> String {
 }
 
 /// The edit for a field other than the URL.
-fn fate(client: Client, moved: &Moved<'_, '_>, member: &TreeMember<'_>) -> Fate {
-    let starts_program = client.reference() == TokenReference::Connect;
+fn fate(client: Client, moved: &EntryRewrite<'_, '_>, member: &TreeMember<'_>) -> FieldEdit {
+    let starts_stdio = client.reference() == TokenReference::Connect;
     match &*member.name {
-        "headers" => Fate::Becomes(token(client, moved)),
+        "headers" => FieldEdit::Becomes(token(client, moved)),
         // A stdio entry needs no `type`, and gets its `command` and `args` from other edits.
-        "type" | "command" | "args" if starts_program => Fate::Goes,
+        "type" | "command" | "args" if starts_stdio => FieldEdit::Goes,
         "type" if member.node.scalar() == Some("sse") => {
-            Fate::Becomes(format!("\"type\": {}", quoted(client.http())))
+            FieldEdit::Becomes(format!("\"type\": {}", quoted(client.http())))
         }
         // A second URL, which the client ignored.
-        name if ADDRESSES.contains(&name) => Fate::Goes,
-        _ => Fate::Stays,
+        name if ADDRESSES.contains(&name) => FieldEdit::Goes,
+        _ => FieldEdit::Stays,
     }
 }
 
@@ -124,7 +131,7 @@ fn gap(text: &str, at: usize) -> &str {
 pub(super) fn prompts(
     text: &str,
     root: &TreeNode<'_>,
-    moved: &[Moved<'_, '_>],
+    moved: &[EntryRewrite<'_, '_>],
 ) -> Option<TextEdit> {
     let inputs = root.member("inputs").map(|member| &member.node);
     let asked = inputs.into_iter().flat_map(TreeNode::elements);
@@ -132,7 +139,7 @@ pub(super) fn prompts(
         .filter_map(|input| Some(input.member("id")?.node.scalar()?.to_owned()))
         .collect();
     let mut questions = Vec::new();
-    for Moved { name, .. } in moved {
+    for EntryRewrite { name, .. } in moved {
         if ids.insert(prompt(name)) {
             questions.push(question(name));
         }

@@ -1,6 +1,6 @@
 //! Edits server entries in Codex's TOML. An entry is a table, dotted keys, or an inline table.
 
-use super::{Moved, TextEdit, quoted};
+use super::{EntryRewrite, TextEdit, quoted};
 use crate::client::Client;
 use crate::tree::{TreeMember, TreeNode};
 
@@ -8,7 +8,7 @@ use crate::tree::{TreeMember, TreeNode};
 pub(super) fn change(
     text: &str,
     root: &TreeNode<'_>,
-    moved: &Moved<'_, '_>,
+    moved: &EntryRewrite<'_, '_>,
     changes: &mut Vec<TextEdit>,
 ) {
     let entry = &moved.entry.node;

@@ -4,9 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tollbook_clients::{Client, Does, GateLink, SkipReason, read};
+use tollbook_clients::{Client, GatewayLink, ImportAction, SkipReason, read};
 
-use crate::common::{GATE, link, said};
+use crate::common::{GATEWAY, link, said};
 
 /// Set this variable to write the missing golden files. Review them before committing.
 const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
@@ -30,12 +30,12 @@ fn cases() -> Vec<PathBuf> {
 }
 
 #[test]
-fn each_case_becomes_what_stands_beside_it() {
+fn each_case_matches_its_golden_files() {
     for case in cases() {
         let text = fs::read_to_string(&case).expect("a case is UTF-8");
         let client = Client::of(&case).expect("its name says whose it is");
         let (mut said, after) = said(client, &text);
-        if let Err(error) = read(client, &text, &[GATE]) {
+        if let Err(error) = read(client, &text, &[GATEWAY]) {
             said["broken"] = error.to_string().into();
         }
         let said = serde_json::to_string_pretty(&said).expect("it is JSON") + "\n";
@@ -54,26 +54,26 @@ fn each_case_becomes_what_stands_beside_it() {
 }
 
 #[test]
-fn what_has_moved_is_behind_the_gate_and_shows_nothing() {
+fn imported_entries_point_to_the_gateway_and_have_no_secrets() {
     for case in cases() {
         let text = fs::read_to_string(&case).expect("a case is UTF-8");
         let client = Client::of(&case).expect("its name says whose it is");
-        let Ok(import) = read(client, &text, &[GATE]) else {
+        let Ok(import) = read(client, &text, &[GATEWAY]) else {
             continue;
         };
         let edited = import.edit(|server| {
-            Some(GateLink {
-                endpoint: format!("https://{GATE}/mcp/0197d3c8-4a10-7c3e-9a55-1f2e3d4c5b6a/"),
+            Some(GatewayLink {
+                endpoint: format!("https://{GATEWAY}/mcp/0197d3c8-4a10-7c3e-9a55-1f2e3d4c5b6a/"),
                 token_file: format!("/home/me/.tollbook/{}.token", server.name()),
                 ..link(server.name())
             })
         });
         let edited = edited.expect("what comes out can be read");
-        let again = read(client, &edited, &[GATE]).expect("it was read before");
+        let again = read(client, &edited, &[GATEWAY]).expect("it was read before");
         for (old, new) in import.entries().iter().zip(again.entries()) {
-            if matches!(old.does, Does::Move(_)) {
+            if matches!(old.does, ImportAction::Move(_)) {
                 assert!(
-                    matches!(new.does, Does::List(SkipReason::BehindGate)),
+                    matches!(new.does, ImportAction::List(SkipReason::BehindGateway)),
                     "{new:?}"
                 );
                 assert!(new.secrets.is_empty(), "{new:?}");

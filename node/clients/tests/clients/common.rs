@@ -2,17 +2,19 @@
 
 use serde_json::{Value, json};
 
-use tollbook_clients::{Client, Does, GateLink, Import, OpenSecret, ServerEntry, read, variable};
+use tollbook_clients::{
+    Client, GatewayLink, Import, ImportAction, PlaintextSecret, ServerEntry, read, variable,
+};
 
 /// The gateway's host in all test files.
-pub(crate) const GATE: &str = "gate.acme.example";
+pub(crate) const GATEWAY: &str = "gate.acme.example";
 
 /// A gateway link whose parts are easy to find in a file.
-pub(crate) fn link(server: &str) -> GateLink {
-    GateLink {
+pub(crate) fn link(server: &str) -> GatewayLink {
+    GatewayLink {
         endpoint: format!("@{{endpoint:{server}}}"),
         variable: variable(server),
-        program: "@{tollbook}".to_owned(),
+        executable: "@{tollbook}".to_owned(),
         token_file: format!("@{{token:{server}}}"),
     }
 }
@@ -25,7 +27,7 @@ pub(crate) fn edited(import: &Import<'_>) -> String {
 
 /// The import report for this text, and the rewritten text if it differs.
 pub(crate) fn said(client: Client, text: &str) -> (Value, Option<String>) {
-    let import = match read(client, text, &[GATE]) {
+    let import = match read(client, text, &[GATEWAY]) {
         Ok(import) => import,
         Err(error) => {
             let broken = format!("line {}", error.line);
@@ -36,7 +38,7 @@ pub(crate) fn said(client: Client, text: &str) -> (Value, Option<String>) {
         }
     };
     let entries: Vec<Value> = import.entries().iter().map(entry).collect();
-    let exit = if import.lies_open() { 3 } else { 0 };
+    let exit = if import.has_plaintext_secret() { 3 } else { 0 };
     let mut said = json!({ "client": client.name(), "exit": exit, "entries": entries });
     let in_comments = import.in_comments().iter();
     let in_comments: Vec<&str> = in_comments.map(|one| one.value.expose()).collect();
@@ -48,13 +50,13 @@ pub(crate) fn said(client: Client, text: &str) -> (Value, Option<String>) {
 }
 
 fn entry(entry: &ServerEntry) -> Value {
-    let secret = |one: &OpenSecret| json!({ "at": one.at, "value": one.value.expose() });
+    let secret = |one: &PlaintextSecret| json!({ "at": one.at, "value": one.value.expose() });
     let secrets: Vec<Value> = entry.secrets.iter().map(secret).collect();
     match &entry.does {
-        Does::List(why) => {
+        ImportAction::List(why) => {
             json!({ "at": entry.at, "does": "list", "why": why.word(), "secrets": secrets })
         }
-        Does::Move(server) => {
+        ImportAction::Move(server) => {
             let credentials = server.credentials();
             let credentials = credentials.map(|(name, secret)| (name, json!(secret.expose())));
             json!({

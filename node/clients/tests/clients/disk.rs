@@ -61,7 +61,7 @@ fn the_old_file_stays_private_until_it_is_restored() {
 }
 
 #[test]
-fn what_is_forgotten_is_in_no_file() {
+fn forget_deletes_the_backup_and_is_idempotent() {
     let (folder, path) = file();
     let found = open(&path).expect("it is a file");
     found.replace(NEW).expect("nobody has changed it");
@@ -93,7 +93,7 @@ fn a_file_that_has_changed_stays_as_it_is() {
 }
 
 #[test]
-fn a_crash_between_two_steps_is_mended_by_the_next_command() {
+fn a_crash_between_two_steps_is_repaired_by_the_next_command() {
     let (folder, path) = file();
     let old = folder.path().join("mcp.json.tollbook-old.0123456789abcdef");
     let new = folder.path().join("mcp.json.tollbook-new");

@@ -5,9 +5,9 @@ use std::io::Write as _;
 
 use proptest::prelude::*;
 
-use tollbook_clients::{Client, Does, files, read};
+use tollbook_clients::{Client, ImportAction, files, read};
 
-use crate::common::{GATE, edited};
+use crate::common::{GATEWAY, edited};
 
 /// Runs a property `cases` times. The seed of a failure is printed.
 fn runs(cases: u32) -> ProptestConfig {
@@ -106,8 +106,9 @@ proptest! {
         text.push_str(&last);
         around.last_mut().expect("it has one").push_str(&last);
 
-        let import = read(client, &text, &[GATE]).expect("it is valid");
-        let moved = import.entries().iter().filter(|entry| matches!(entry.does, Does::Move(_)));
+        let import = read(client, &text, &[GATEWAY]).expect("it is valid");
+        let moved = import.entries().iter();
+        let moved = moved.filter(|entry| matches!(entry.does, ImportAction::Move(_)));
         prop_assert_eq!(moved.count(), around.len() - 1);
         let new = edited(&import);
         let mut rest = new.as_str();
@@ -120,8 +121,8 @@ proptest! {
         // Every moved entry points to the gateway, and no secret remains.
         prop_assert_eq!(new.matches("@{endpoint:").count(), around.len() - 1);
         prop_assert!(!new.contains("s-") && !new.contains("?key="));
-        let again = read(client, &new, &[GATE]).expect("it is valid still");
-        prop_assert!(!again.lies_open());
+        let again = read(client, &new, &[GATEWAY]).expect("it is valid still");
+        prop_assert!(!again.has_plaintext_secret());
         prop_assert_eq!(edited(&again), new);
     }
 
@@ -131,7 +132,7 @@ proptest! {
         parts in prop::collection::vec(part(), 0..24),
     ) {
         let text = parts.concat();
-        if let Ok(import) = read(client, &text, &[GATE]) {
+        if let Ok(import) = read(client, &text, &[GATEWAY]) {
             let edited = import.edit(|server| Some(crate::common::link(server.name())));
             drop(edited);
         }
@@ -179,7 +180,7 @@ proptest! {
         end in prop::sample::select(vec!["\n", "\r\n"]),
     ) {
         let text = toml_text(&entries, end);
-        let import = read(Client::Codex, &text, &[GATE]).expect("it is valid");
+        let import = read(Client::Codex, &text, &[GATEWAY]).expect("it is valid");
         let new = edited(&import);
         prop_assert!(!new.contains("open"), "{new}");
         prop_assert_eq!(new.replace("\r\n", "").contains('\n'), end == "\n");
@@ -188,7 +189,7 @@ proptest! {
         let mut old: toml::Table = text.parse().expect("it is valid");
         let mut new: toml::Table = new.parse().expect("it is valid still");
         for entry in import.entries() {
-            let Does::Move(server) = &entry.does else {
+            let ImportAction::Move(server) = &entry.does else {
                 continue;
             };
             let name = entry.at.last().expect("it has a name");

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use tollbook_clients::{Client, read};
 
-use crate::common::{GATE, said};
+use crate::common::{GATEWAY, said};
 
 #[test]
 fn each_sample_becomes_what_is_expected_byte_for_byte() {
@@ -25,7 +25,11 @@ fn each_sample_becomes_what_is_expected_byte_for_byte() {
         assert_eq!(said, *wanted, "{name}");
         let kept = fs::read_to_string(folder.join("after").join(name)).ok();
         assert_eq!(after, kept, "{name}");
-        nothing_tells(&said, &format!("{:?}", read(client, &text, &[GATE])), name);
+        nothing_tells(
+            &said,
+            &format!("{:?}", read(client, &text, &[GATEWAY])),
+            name,
+        );
     }
 }
 

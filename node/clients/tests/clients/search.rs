@@ -15,7 +15,7 @@ fn places(client: Client, file: &Value) -> Vec<String> {
         .chain(import.elsewhere())
         .map(|one| one.at.clone())
         .collect();
-    assert_eq!(import.lies_open(), !places.is_empty());
+    assert_eq!(import.has_plaintext_secret(), !places.is_empty());
     places
 }
 
@@ -95,7 +95,7 @@ fn the_path_of_a_key_file_is_no_secret() {
 }
 
 #[test]
-fn a_secret_is_found_outside_of_the_member_that_the_client_reads() {
+fn a_secret_is_found_outside_the_field_that_the_client_reads() {
     let servers = json!({"one": {"command": "a", "env": {"TOKEN": "swordfish"}}});
     for (client, file) in [
         (Client::VsCode, json!({"mcpServers": servers})),

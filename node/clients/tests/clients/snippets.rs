@@ -3,20 +3,20 @@
 use std::path::Path;
 
 use tollbook_clients::{
-    Client, Does, Folders, GateLink, SkipReason, System, read, snippet, variable,
+    Client, Folders, GatewayLink, ImportAction, SkipReason, System, read, snippet, variable,
 };
 
-fn link() -> GateLink {
-    GateLink {
+fn link() -> GatewayLink {
+    GatewayLink {
         endpoint: "https://gate.acme.example/mcp/0197d3c8-4a10-7c3e-9a55-1f2e3d4c5b6a/".to_owned(),
         variable: variable("my shop"),
-        program: "C:\\Tools\\tollbook.exe".to_owned(),
+        executable: "C:\\Tools\\tollbook.exe".to_owned(),
         token_file: "/home/me/.tollbook/shop.token".to_owned(),
     }
 }
 
 #[test]
-fn each_client_reads_its_snippet_and_finds_the_gate() {
+fn each_clients_snippet_parses_and_points_to_the_gateway() {
     for client in Client::ALL {
         let snippet = snippet(client, "my shop", &link(), System::HERE);
         let import = read(client, &snippet.text, &["gate.acme.example"]);
@@ -25,11 +25,11 @@ fn each_client_reads_its_snippet_and_finds_the_gate() {
             panic!("one entry, not {import:?}");
         };
         assert_eq!(entry.at.last().map(String::as_str), Some("my shop"));
-        let Does::List(why) = entry.does else {
+        let ImportAction::List(why) = entry.does else {
             panic!("{client}: it leads to the gate, and is no server to move");
         };
-        assert_eq!(why, SkipReason::BehindGate, "{client}");
-        assert!(!import.lies_open(), "{client}: {import:?}");
+        assert_eq!(why, SkipReason::BehindGateway, "{client}");
+        assert!(!import.has_plaintext_secret(), "{client}: {import:?}");
         assert!(snippet.place.contains('`') && snippet.place.ends_with('.'));
         assert!(snippet.token.contains("token") && snippet.token.ends_with('.'));
     }
@@ -63,7 +63,7 @@ fn a_snippet_says_where_it_goes_and_how_the_token_gets_there() {
 }
 
 #[test]
-fn every_file_of_a_client_is_known_as_its_own() {
+fn every_usual_path_is_detected_as_its_client() {
     for system in [System::Linux, System::Mac, System::Windows] {
         let folders = Folders {
             system,

@@ -12,6 +12,7 @@ mod configuration;
 mod console;
 mod credentials;
 mod destinations;
+mod enum_schemas;
 mod erasure;
 mod grant_servers;
 mod oauth;
@@ -20,15 +21,14 @@ mod senders;
 mod server;
 mod tools;
 mod trace;
-mod words;
 
 pub use self::access::{
     ApprovalReason, GrantChange, LoginCode, PENDING_HEADER, PendingChange, Readiness, RoleChange,
     UserChanged, UserRename, UserSummary,
 };
 pub use self::audit_log::{
-    BookFile, BookFiles, CallCounts, CensusRequest, CensusTaken, CountRow, LiveCall, LiveCalls,
-    RecordPage,
+    AuditLogFile, AuditLogFiles, CallCounts, CensusRequest, CensusTaken, CountRow, LiveCall,
+    LiveCalls, RecordPage,
 };
 pub use self::authoring::{ServerRecommendation, Shadow, ShadowChange, ShadowReport};
 pub use self::capture::{CaptureChange, CaptureStatus};
@@ -43,7 +43,7 @@ pub use self::configuration::{
 };
 pub use self::console::{
     ClientLines, ConsoleLink, DraftChecked, GrantUsage, LimitUsage, Me, OwnGrant, PolicyDifference,
-    PolicyText, SecondPersonNew, SecondPersonSetting, SessionNew, SignInWays, UsagePage,
+    PolicyText, SessionNew, SignInWays, TwoPersonNew, TwoPersonSetting, UsagePage,
 };
 pub use self::credentials::{
     Credential, CredentialSet, CredentialValue, Owner, OwnerRemoved, RecoveryKey, SealStatus,
@@ -54,8 +54,8 @@ pub use self::destinations::{
 pub use self::erasure::{Erased, Erasure};
 pub use self::grant_servers::{GrantServer, GrantServerNew};
 pub use self::oauth::{
-    BrowserAnswer, ConnectBegun, Disconnected, NotRevoked, OAuthConnection, OwnerAccount,
-    RulesInForce, SignIn,
+    ActiveSsoRules, BrowserAnswer, ConnectBegun, Disconnected, NotRevoked, OAuthConnection,
+    OwnerAccount, SignIn,
 };
 pub use self::operate::{BackupRecorded, ClusterHealth, Diagnoses, NodeHealth};
 pub use self::senders::{GrantBinding, SigningKey, SigningKeyRotation, SigningKeys};
@@ -65,11 +65,11 @@ pub use self::tools::{
     RoleRotation, ServerTool, ServerToolVariant, ServerTools, ToolRejection,
 };
 pub use self::trace::{CallTrace, CallTraceStep, TraceRequest};
-pub use crate::cluster::status::{BookReach, SyncTimes};
+pub use crate::cluster::status::{AuditLogReach, SyncTimes};
 pub use crate::doctor::{Diagnosis, DiagnosisLevel};
 pub use crate::reload::{Reloaded, SettingInUse, SettingsInUse};
-pub use crate::replay::report::{Rehearsal, RehearsedCall, RehearsedCalls};
-pub use tollbook_state::command::{OnChange, SecondPerson, StaffRole};
+pub use crate::replay::report::{ReplayReport, ReplayedCall, ReplayedCalls};
+pub use tollbook_state::command::{OnChange, StaffRole, TwoPersonMode};
 
 /// A header or environment variable, given by reference, never as the secret itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -141,7 +141,8 @@ pub struct ServerNew {
     pub url: Option<String>,
     /// The stdio server that each node runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub program: Option<Program>,
+    #[serde(rename = "program")]
+    pub stdio: Option<StdioOptions>,
     /// Sent with every request to an HTTP server.
     #[serde(default)]
     pub headers: Vec<HeaderReference>,
@@ -166,7 +167,7 @@ pub struct ServerNew {
     pub client_certificate: Option<String>,
     /// What happens when its tools change; absent: `hold` for a new server, else as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<words::OnChangeWord>")]
+    #[schemars(with = "Option<enum_schemas::OnChangeWord>")]
     pub on_change: Option<OnChange>,
 }
 
@@ -191,7 +192,8 @@ impl Transport {
 /// A stdio server: a process that speaks MCP over stdin and stdout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Program {
+#[schemars(rename = "Program")]
+pub struct StdioOptions {
     /// The executable and its arguments; no shell interprets them.
     pub command: Vec<String>,
     /// Variables of its environment, by reference.

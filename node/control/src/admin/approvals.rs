@@ -12,25 +12,27 @@ use http::StatusCode;
 
 use tollbook_policy::is_label;
 use tollbook_state::command::{
-    APPROVAL_TERMS, AdminCommand, Command, Staff, TOOL_CONTROL, ToolCommand,
+    APPROVAL_TERMS, AdminCommand, Command, RoleAssignment, TOOL_CONTROL, ToolCommand,
 };
-use tollbook_state::{ApprovalRequest, CommandResult, NotDecided, State as ClusterState};
+use tollbook_state::{ApprovalFailure, ApprovalRequest, CommandResult, State as ClusterState};
 
 use self::canonical::canonical;
 use super::api::{ApprovalReason, AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed};
 use super::guard::Actor;
 use super::operations::{checks, users};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::{JsonBody, OptionalBody};
 use super::submit::{self, check_version};
 use super::users::seen;
-use super::{Plane, changes, evidence, respond};
+use super::{AdminContext, changes, evidence, respond};
 use crate::times;
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let now = respond::now(&plane);
-    let all: Vec<_> = plane.replica.read(|state| {
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let now = respond::now(&context);
+    let all: Vec<_> = context.replica.read(|state| {
         let mut live: Vec<_> = state
             .requests()
             .filter(|request| now < request.until && !request.is_in_use())
@@ -50,37 +52,37 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
 }
 
 pub(super) async fn show(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(id): Path<String>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     if changes::is_id(&id) {
-        return changes::show(&plane, &admin, &id).await;
+        return changes::show(&context, &admin, &id).await;
     }
-    let request = find(&plane, &id).await?;
-    if !plane
+    let request = find(&context, &id).await?;
+    if !context
         .replica
         .read(|state| state.may_decide_for(&admin.0, &request.grant))
     {
-        return Err(AdminRefusal::NotDecided(NotDecided::Limited));
+        return Err(AdminApiError::NotDecided(ApprovalFailure::Limited));
     }
-    let mut parts = plane
+    let mut parts = context
         .vault
         .open_parts(&request)
-        .map_err(AdminRefusal::Sealed)?
+        .map_err(AdminApiError::Sealed)?
         .into_iter()
         .map(canonical);
     if !request.parts.is_empty() {
         evidence::told(
-            &plane,
+            &context,
             &admin,
             "disclose",
             format!("request={}", request.id),
         )
         .await?;
     }
-    let now = respond::now(&plane);
-    let full = plane.replica.read(|state| AskedCallInFull {
+    let now = respond::now(&context);
+    let full = context.replica.read(|state| AskedCallInFull {
         request: shown(state, &request),
         text: None,
         differences: Vec::new(),
@@ -100,85 +102,85 @@ pub(super) async fn show(
 }
 
 pub(super) async fn give(
-    State(plane): State<Arc<Plane>>,
-    Extension(staff): Extension<Option<Staff>>,
+    State(context): State<Arc<AdminContext>>,
+    Extension(staff): Extension<Option<RoleAssignment>>,
     Path(id): Path<String>,
     OptionalBody(ApprovalReason { reason }): OptionalBody<ApprovalReason>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let reason = reason.filter(|reason| !reason.is_empty());
     reason.as_deref().map_or(Ok(()), checks::reason)?;
-    decide(&plane, staff, &id, Ok(reason)).await
+    decide(&context, staff, &id, Ok(reason)).await
 }
 
 pub(super) async fn refuse(
-    State(plane): State<Arc<Plane>>,
-    Extension(staff): Extension<Option<Staff>>,
+    State(context): State<Arc<AdminContext>>,
+    Extension(staff): Extension<Option<RoleAssignment>>,
     Path(id): Path<String>,
     JsonBody(mut refusal): JsonBody<RefusalReason>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     checks::reason(&refusal.reason)?;
     refusal.message.take_if(|message| message.is_empty());
     if let Some(message) = &refusal.message {
         checks::reason(message)?;
-        check_version(&plane, APPROVAL_TERMS)?;
+        check_version(&context, APPROVAL_TERMS)?;
     }
-    decide(&plane, staff, &id, Err(refusal)).await
+    decide(&context, staff, &id, Err(refusal)).await
 }
 
 /// `decision` is an approval with its reason, if any, or a rejection.
 async fn decide(
-    plane: &Plane,
-    staff: Option<Staff>,
+    context: &AdminContext,
+    staff: Option<RoleAssignment>,
     id: &str,
     decision: Result<Option<String>, RefusalReason>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let is_user = staff.is_some();
-    let person = match staff {
-        Some(staff) => staff.person,
-        None if plane.is_dev && !changes::is_id(id) => dev::APPROVER.to_owned(),
-        None => return Err(AdminRefusal::NotDecided(NotDecided::NoRole)),
+    let user = match staff {
+        Some(staff) => staff.user,
+        None if context.is_dev && !changes::is_id(id) => dev::APPROVER.to_owned(),
+        None => return Err(AdminApiError::NotDecided(ApprovalFailure::NoRole)),
     };
     if changes::is_id(id) {
-        return changes::decide(plane, person, id, decision.map_err(|of| of.reason)).await;
+        return changes::decide(context, user, id, decision.map_err(|of| of.reason)).await;
     }
-    let mut request = find(plane, id).await?;
-    let names = (person.clone(), request.id.clone());
+    let mut request = find(context, id).await?;
+    let names = (user.clone(), request.id.clone());
     let command = decision_on_call(names, decision);
-    check_version(plane, command.version())?;
+    check_version(context, command.version())?;
     if !is_user {
-        dev::assign_role(plane, &request).await?;
+        dev::assign_role(context, &request).await?;
     }
-    let result = plane.replica.commit(&command).await?;
+    let result = context.replica.commit(&command).await?;
     if result == CommandResult::NotFound {
-        return Err(AdminRefusal::RequestUnknown);
+        return Err(AdminApiError::RequestUnknown);
     }
     problem::recorded(result)?;
     // An agent that retries often may already have used the approval. Then respond from this copy.
-    request.approvers.push(person);
+    request.approvers.push(user);
     request.status = tollbook_state::ApprovalStatus::Approved;
-    let decided = plane
+    let decided = context
         .replica
         .read(|state| shown(state, state.request(&request.id).unwrap_or(&request)));
     respond::object(StatusCode::OK, &decided, None)
 }
 
 pub(super) async fn review(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(owner): Path<String>,
     JsonBody(Review { label, reason }): JsonBody<Review>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     checks::reason(&reason)?;
     if !is_label(&label) {
-        return Err(AdminRefusal::Label);
+        return Err(AdminApiError::Label);
     }
-    check_version(&plane, TOOL_CONTROL)?;
-    respond::catch_up(&plane).await?;
-    let owner = plane
+    check_version(&context, TOOL_CONTROL)?;
+    respond::catch_up(&context).await?;
+    let owner = context
         .replica
         .read(|state| users::name_to_change(state, &owner))?;
-    let unknown = |name| AdminRefusal::OwnerUnknown { name };
-    let account = plane
+    let unknown = |name| AdminApiError::OwnerUnknown { name };
+    let account = context
         .replica
         .read(|state| state.account_named(&owner))
         .ok_or_else(|| unknown(owner.clone()))?;
@@ -189,7 +191,7 @@ pub(super) async fn review(
         reason,
     };
     let result = submit::commit(
-        &plane,
+        &context,
         &admin,
         format!("reset the {label} counter of {owner}"),
         &review.into(),
@@ -200,12 +202,12 @@ pub(super) async fn review(
 }
 
 fn decision_on_call(
-    (person, request): (String, String),
+    (user, request): (String, String),
     decision: Result<Option<String>, RefusalReason>,
 ) -> Command {
     match decision {
         Ok(Some(reason)) => AdminCommand::Approve {
-            person,
+            user,
             request,
             reason,
         }
@@ -214,7 +216,7 @@ fn decision_on_call(
             reason,
             message: Some(message),
         }) => ToolCommand::Reject {
-            person,
+            user,
             request,
             reason,
             message,
@@ -223,7 +225,7 @@ fn decision_on_call(
         Ok(None) | Err(_) => {
             let refusal = decision.err().map(|of| of.reason);
             ToolCommand::Decide {
-                person,
+                user,
                 request,
                 refusal,
             }
@@ -232,14 +234,14 @@ fn decision_on_call(
     }
 }
 
-async fn find(plane: &Plane, id: &str) -> Result<ApprovalRequest, AdminRefusal> {
-    respond::catch_up(plane).await?;
-    let request = plane
+async fn find(context: &AdminContext, id: &str) -> Result<ApprovalRequest, AdminApiError> {
+    respond::catch_up(context).await?;
+    let request = context
         .replica
         .read(|state| state.request(&id.to_ascii_lowercase()).cloned());
     request
-        .filter(|request| respond::now(plane) < request.until)
-        .ok_or(AdminRefusal::RequestUnknown)
+        .filter(|request| respond::now(context) < request.until)
+        .ok_or(AdminApiError::RequestUnknown)
 }
 
 fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {
@@ -266,7 +268,7 @@ fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {
                 None => row.rule.clone(),
             })
             .collect(),
-        people: request.people,
+        approver_count: request.approver_count,
         change: None,
         digest: None,
         is_action: false,

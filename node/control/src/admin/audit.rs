@@ -26,10 +26,10 @@ use tollbook_state::{Grant, Server};
 
 pub(super) use self::pages::page;
 use super::guard::Actor;
-use super::problem::AdminRefusal;
-use super::respond::Queried;
-use super::{Plane, evidence, log_search};
-use crate::audit_log::Book;
+use super::problem::AdminApiError;
+use super::respond::QueryParams;
+use super::{AdminContext, evidence, log_search};
+use crate::audit_log::AuditLog;
 
 /// Target size of a response chunk.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -43,7 +43,8 @@ const NEW_RECORDS_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// What is asked for.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct RecordsWanted {
+#[schemars(rename = "RecordsWanted")]
+pub(super) struct RecordQueryParams {
     /// Name or id of a grant.
     grant: Option<String>,
     /// Name or id of a server.
@@ -75,13 +76,13 @@ pub(super) struct RecordsWanted {
 /// Selects the records that match every field that is set in the query.
 #[derive(Debug)]
 struct Filter {
-    asked: RecordsWanted,
+    asked: RecordQueryParams,
     /// IDs of the grants and servers that the query names.
     grants: Vec<String>,
     servers: Vec<String>,
     owner: Option<SelectedUser>,
     /// Set while following, when the owner can get further grants.
-    followed: Option<Arc<Book>>,
+    followed: Option<Arc<AuditLog>>,
 }
 
 /// The fields of a record that a filter can match.
@@ -105,7 +106,7 @@ struct FilterFields<'r> {
 
 /// Reads the audit log in chunks, each continuing where the previous one ended.
 struct ChunkReader {
-    book: Arc<Book>,
+    audit_log: Arc<AuditLog>,
     records: Records,
     /// The index at which to stop. Without it, a read of a growing log would never finish.
     end: u64,
@@ -114,32 +115,32 @@ struct ChunkReader {
 }
 
 /// The result of reading one batch of records.
-struct Turn {
+struct RecordBatch {
     lines: Vec<u8>,
     end: bool,
 }
 
 pub(super) async fn records(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,
-    Queried(asked): Queried<RecordsWanted>,
-) -> Result<Response, AdminRefusal> {
+    QueryParams(asked): QueryParams<RecordQueryParams>,
+) -> Result<Response, AdminApiError> {
     if asked.before.is_some() || asked.limit.is_some() {
-        return Err(AdminRefusal::Query {
+        return Err(AdminApiError::Query {
             reason: "`before` and `limit` are for `/audit/pages`".to_owned(),
         });
     }
-    let permit = Arc::clone(&plane.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
-    let (filter, size) = Filter::of(&plane, asked).await?;
-    note_reading(&plane, &admin, query.unwrap_or_default()).await;
+    let permit = Arc::clone(&context.readers).try_acquire_owned();
+    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    let (filter, size) = Filter::of(&context, asked).await?;
+    record_read_access(&context, &admin, query.unwrap_or_default()).await;
     let last = filter.asked.last.map(|last| size.saturating_sub(last));
     // While older segments are still being fetched from peers, there is a gap below this index. A
     // response that ended at the gap would look complete.
-    let held = plane.book.cluster.reach().borrow().from;
+    let held = context.audit_log.cluster.reach().borrow().from;
     let from = last.unwrap_or(filter.asked.from).max(held);
-    let log = plane.identity.dir.log();
+    let log = context.identity.dir.log();
     let since = Some(Micros(filter.asked.since)).filter(|since| since.0 > 0);
     let opened = tokio::task::spawn_blocking(move || match since {
         // Seek by index if one is given, else by time. The filter drops records that are too old.
@@ -148,13 +149,13 @@ pub(super) async fn records(
     });
     let opened = opened.await;
     let records = opened
-        .map_err(|_panicked| AdminRefusal::Internal)?
+        .map_err(|_panicked| AdminApiError::Internal)?
         .map_err(|error| {
             tracing::error!(%error, "cannot open the audit log for reading");
-            AdminRefusal::Log
+            AdminApiError::Log
         })?;
     let reader = ChunkReader {
-        book: Arc::clone(&plane.book),
+        audit_log: Arc::clone(&context.audit_log),
         records,
         end: if filter.asked.follow { u64::MAX } else { size },
         filter: Arc::new(filter),
@@ -176,9 +177,13 @@ pub(super) async fn records(
 
 /// Records a read access in the audit log, and returns whether the record was committed. The read
 /// may proceed anyway, because a cluster without a quorum most needs to be inspected.
-pub(super) async fn note_reading(plane: &Plane, admin: &Actor, mut query: String) -> bool {
+pub(super) async fn record_read_access(
+    context: &AdminContext,
+    admin: &Actor,
+    mut query: String,
+) -> bool {
     query.truncate(query.floor_char_boundary(QUERY_BYTES));
-    let told = evidence::told(plane, admin, "read", query);
+    let told = evidence::told(context, admin, "read", query);
     let noted = tokio::time::timeout(NOTED_WITHIN, told).await;
     let is_noted = matches!(noted, Ok(Ok(())));
     if !is_noted {
@@ -193,7 +198,7 @@ pub(super) async fn note_reading(plane: &Plane, admin: &Actor, mut query: String
 impl ChunkReader {
     /// Returns the next lines, with the reader if more may follow. `None` at the end.
     async fn chunk(mut self) -> Result<Option<(Bytes, Option<Self>)>, io::Error> {
-        let mut progress = self.book.cluster.applied();
+        let mut progress = self.audit_log.cluster.applied();
         loop {
             // Reset before reading, so that records written during the read trigger a wake-up.
             progress.mark_unchanged();
@@ -215,14 +220,14 @@ impl ChunkReader {
                 return Ok(None);
             }
             tokio::select! {
-                () = self.book.gate.health.stopping.cancelled() => return Ok(None),
+                () = self.audit_log.gateway.health.stopping.cancelled() => return Ok(None),
                 () = tokio::time::sleep(NEW_RECORDS_CHECK_EVERY) => {}
                 changed = progress.changed() => if changed.is_err() { return Ok(None) },
             }
         }
     }
 
-    async fn turn(mut self) -> Result<(Self, Turn), io::Error> {
+    async fn turn(mut self) -> Result<(Self, RecordBatch), io::Error> {
         let read = move || {
             let turn = read(&mut self.records, self.end, &self.filter)?;
             Ok((self, turn))
@@ -233,12 +238,12 @@ impl ChunkReader {
     }
 }
 
-fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<Turn, io::Error> {
+fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<RecordBatch, io::Error> {
     let mut lines = Vec::new();
     for _ in 0..CHUNK_RECORDS {
         match records.next() {
-            None => return Ok(Turn { lines, end: true }),
-            Some(Ok((index, _))) if index >= end => return Ok(Turn { lines, end: true }),
+            None => return Ok(RecordBatch { lines, end: true }),
+            Some(Ok((index, _))) if index >= end => return Ok(RecordBatch { lines, end: true }),
             Some(Ok((index, record))) => {
                 if filter.wants(&record) {
                     push_line(index, &record, &mut lines);
@@ -253,7 +258,7 @@ fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<Turn, io::Er
             break;
         }
     }
-    Ok(Turn { lines, end: false })
+    Ok(RecordBatch { lines, end: false })
 }
 
 /// Appends a record as a line, with `index` inserted before its own fields. Those stay byte for
@@ -272,13 +277,16 @@ fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
 
 impl Filter {
     /// Returns the filter and the number of records in the audit log.
-    async fn of(plane: &Plane, asked: RecordsWanted) -> Result<(Self, u64), AdminRefusal> {
-        let (mut filter, size) = plane.replica.read(|state| {
+    async fn of(
+        context: &AdminContext,
+        asked: RecordQueryParams,
+    ) -> Result<(Self, u64), AdminApiError> {
+        let (mut filter, size) = context.replica.read(|state| {
             let size = state.head().map_or(0, tollbook_audit::Head::size);
             (Self::new(asked, state), size)
         });
-        filter.owner = log_search::select_user(plane, filter.asked.owner.as_deref()).await?;
-        filter.followed = filter.asked.follow.then(|| Arc::clone(&plane.book));
+        filter.owner = log_search::select_user(context, filter.asked.owner.as_deref()).await?;
+        filter.followed = filter.asked.follow.then(|| Arc::clone(&context.audit_log));
         Ok((filter, size))
     }
 
@@ -298,10 +306,10 @@ impl Filter {
             || self
                 .followed
                 .as_ref()
-                .is_some_and(|book| book.cluster.read(is_new_grant))
+                .is_some_and(|audit_log| audit_log.cluster.read(is_new_grant))
     }
 
-    fn new(asked: RecordsWanted, state: &tollbook_state::State) -> Self {
+    fn new(asked: RecordQueryParams, state: &tollbook_state::State) -> Self {
         let grants = asked.grant.as_deref().map_or_else(Vec::new, |wanted| {
             let is_meant = |grant: &&Grant| {
                 tollbook_audit::is_of_grant(&grant.label, wanted)
@@ -344,7 +352,7 @@ impl Filter {
                     .any(|f| *f == wanted || ids.iter().any(|id| id == f))
             })
         };
-        let RecordsWanted {
+        let RecordQueryParams {
             grant,
             server,
             owner,
@@ -400,7 +408,7 @@ mod tests {
     const ADMIN: &[u8] = br#"{"v":1,"k":"admin","t":1,"node":1,"target":"gid","name":"bot"}"#;
     const SEAL: &[u8] = br#"{"v":1,"k":"seal","t":1,"node":1,"index":9}"#;
 
-    fn filter(asked: RecordsWanted) -> Filter {
+    fn filter(asked: RecordQueryParams) -> Filter {
         Filter {
             asked,
             grants: vec!["gid".to_owned()],
@@ -414,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_wanted_when_all_that_is_asked_for_holds() {
+    fn a_record_matches_only_if_every_filter_matches() {
         let cases = [
             ("", [true, true, true]),
             ("kind=intent", [true, false, false]),

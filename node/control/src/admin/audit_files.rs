@@ -21,12 +21,12 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use tollbook_audit::{dir, evidence, layout};
 
-use super::api::{BookFile, BookFiles};
-use super::audit::note_reading;
+use super::api::{AuditLogFile, AuditLogFiles};
+use super::audit::record_read_access;
 use super::guard::Actor;
-use super::problem::AdminRefusal;
-use super::respond::{Queried, blocking, unreadable};
-use super::{Plane, respond};
+use super::problem::AdminApiError;
+use super::respond::{QueryParams, blocking, unreadable};
+use super::{AdminContext, respond};
 use crate::background;
 
 /// The files and folders of the log directory that are served.
@@ -42,20 +42,22 @@ const NOTED_FOR: Duration = Duration::from_mins(10);
 /// The delay before retrying an access record that was not committed.
 const NOTED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
-fn place(plane: &Plane) -> Result<OwnedSemaphorePermit, AdminRefusal> {
-    Arc::clone(&plane.readers)
+fn place(context: &AdminContext) -> Result<OwnedSemaphorePermit, AdminApiError> {
+    Arc::clone(&context.readers)
         .try_acquire_owned()
-        .map_err(|_| AdminRefusal::ReadersBusy)
+        .map_err(|_| AdminApiError::ReadersBusy)
 }
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    if !plane.book.cluster.reach().borrow().whole {
-        return Err(AdminRefusal::BookPartial);
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    if !context.audit_log.cluster.reach().borrow().whole {
+        return Err(AdminApiError::AuditLogPartial);
     }
-    let permit = place(&plane)?;
+    let permit = place(&context)?;
     let files = blocking(move || {
-        let (_permit, dir) = (permit, &plane.identity.dir);
-        io::Result::Ok(BookFiles {
+        let (_permit, dir) = (permit, &context.identity.dir);
+        io::Result::Ok(AuditLogFiles {
             trust: fs::read_to_string(dir.trust_policy())?,
             files: files_of(&dir.log())?,
         })
@@ -67,10 +69,10 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
 /// they change while the node runs. The newest covers all older ones. But a checkpoint of another
 /// file size has other signers, which a trust file may require, so the newest of each size is
 /// listed.
-fn files_of(log: &FilePath) -> io::Result<Vec<BookFile>> {
+fn files_of(log: &FilePath) -> io::Result<Vec<AuditLogFile>> {
     let (mut notes, mut files) = (Vec::new(), Vec::new());
     walk(log, layout::CHECKPOINTS, &mut notes)?;
-    let size_of = |note: &BookFile| layout::parse_note_name(note.path.rsplit('/').next()?);
+    let size_of = |note: &AuditLogFile| layout::parse_note_name(note.path.rsplit('/').next()?);
     notes.retain(|note| size_of(note).is_some());
     notes.sort_by_cached_key(size_of);
     let newest: HashMap<_, _> = notes
@@ -82,7 +84,7 @@ fn files_of(log: &FilePath) -> io::Result<Vec<BookFile>> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             read => {
                 let text = String::from_utf8_lossy(&read?).into_owned();
-                files.push(BookFile {
+                files.push(AuditLogFile {
                     path,
                     size: text.len() as u64,
                     text: Some(text),
@@ -98,7 +100,7 @@ fn files_of(log: &FilePath) -> io::Result<Vec<BookFile>> {
 }
 
 /// Lists a folder recursively. Files that are deleted during the walk are skipped.
-fn walk(log: &FilePath, folder: &str, files: &mut Vec<BookFile>) -> io::Result<()> {
+fn walk(log: &FilePath, folder: &str, files: &mut Vec<AuditLogFile>) -> io::Result<()> {
     let entries = match fs::read_dir(log.join(folder)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
@@ -108,7 +110,7 @@ fn walk(log: &FilePath, folder: &str, files: &mut Vec<BookFile>) -> io::Result<(
         let path = format!("{folder}/{}", entry.file_name().display());
         match entry.metadata() {
             Ok(about) if about.is_dir() => walk(log, &path, files)?,
-            Ok(about) => files.push(BookFile {
+            Ok(about) => files.push(AuditLogFile {
                 path,
                 size: about.len(),
                 text: None,
@@ -120,11 +122,11 @@ fn walk(log: &FilePath, folder: &str, files: &mut Vec<BookFile>) -> io::Result<(
 }
 
 pub(super) async fn part(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(path): Path<String>,
     headers: HeaderMap,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let is_plain = |name: &str| {
         name.starts_with(char::is_alphanumeric)
             && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '.')
@@ -132,7 +134,7 @@ pub(super) async fn part(
     // Other folders, such as `payloads`, are not for readers.
     let (top, _) = path.split_once('/').unwrap_or((&path, ""));
     if !SERVED.contains(&top) || !path.split('/').all(is_plain) {
-        return Err(AdminRefusal::PathUnknown);
+        return Err(AdminApiError::PathUnknown);
     }
     let range = headers.get(RANGE).and_then(|range| {
         let (first, last) = range
@@ -144,31 +146,31 @@ pub(super) async fn part(
     });
     let (first, last) = range
         .filter(|(first, last)| first <= last && last - first < RANGE_BYTES_MAX)
-        .ok_or(AdminRefusal::Range)?;
-    let now = plane.identity.clock.moment();
+        .ok_or(AdminApiError::Range)?;
+    let now = context.identity.clock.moment();
     let is_noted = {
-        let mut noted = plane.console.noted.lock();
+        let mut noted = context.console.noted.lock();
         noted.retain(|_, until| now < *until);
         noted.contains_key(&admin.0)
     };
     if !is_noted {
-        let until = if note_reading(&plane, &admin, "files".to_owned()).await {
+        let until = if record_read_access(&context, &admin, "files".to_owned()).await {
             now.after(NOTED_FOR)
         } else {
-            plane.identity.clock.moment().after(NOTED_AGAIN_AFTER)
+            context.identity.clock.moment().after(NOTED_AGAIN_AFTER)
         };
-        plane.console.noted.lock().insert(admin.0, until);
+        context.console.noted.lock().insert(admin.0, until);
     }
     blocking(move || {
-        let path = plane.identity.dir.log().join(path);
+        let path = context.identity.dir.log().join(path);
         let size = fs::symlink_metadata(&path)
             .ok()
             .filter(fs::Metadata::is_file)
-            .ok_or(AdminRefusal::PathUnknown)?
+            .ok_or(AdminApiError::PathUnknown)?
             .len();
         let last = (first < size)
             .then(|| last.min(size - 1))
-            .ok_or(AdminRefusal::Range)?;
+            .ok_or(AdminApiError::Range)?;
         let mut bytes = vec![0; usize::try_from(last - first + 1).unwrap_or(0)];
         File::open(path)
             .and_then(|file| file.read_exact_at(&mut bytes, first))
@@ -184,23 +186,28 @@ pub(super) async fn part(
 }
 
 pub(super) async fn proof(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(index): Path<String>,
-) -> Result<String, AdminRefusal> {
+) -> Result<String, AdminApiError> {
     let (index, _permit) = (
-        index.parse().map_err(|_| AdminRefusal::PathUnknown)?,
-        place(&plane)?,
+        index.parse().map_err(|_| AdminApiError::PathUnknown)?,
+        place(&context)?,
     );
-    note_reading(&plane, &admin, format!("proof={index}")).await;
-    let proof =
-        blocking(move || dir::prove(&plane.identity.dir.log(), &dir::RecordToProve::Index(index)));
-    Ok(proof.await?.map_err(AdminRefusal::NoProof)?.to_string())
+    record_read_access(&context, &admin, format!("proof={index}")).await;
+    let proof = blocking(move || {
+        dir::prove(
+            &context.identity.dir.log(),
+            &dir::RecordToProve::Index(index),
+        )
+    });
+    Ok(proof.await?.map_err(AdminApiError::NoProof)?.to_string())
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ReportWanted {
+#[schemars(rename = "ReportWanted")]
+pub(super) struct ReportParams {
     grant: Option<String>,
     from: Option<String>,
     to: Option<String>,
@@ -209,12 +216,12 @@ pub(super) struct ReportWanted {
 
 /// Verifies the whole audit log, then streams the report as it is generated.
 pub(super) async fn report(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,
-    Queried(asked): Queried<ReportWanted>,
-) -> Result<Response, AdminRefusal> {
-    let wrong = |reason: &dyn ToString| AdminRefusal::Query {
+    QueryParams(asked): QueryParams<ReportParams>,
+) -> Result<Response, AdminApiError> {
+    let wrong = |reason: &dyn ToString| AdminApiError::Query {
         reason: reason.to_string(),
     };
     let wanted = evidence::EvidenceQuery::new(
@@ -225,9 +232,9 @@ pub(super) async fn report(
     .map_err(|error| wrong(&error))?;
     let format = evidence::Format::parse(asked.format.as_deref().unwrap_or("html"))
         .ok_or_else(|| wrong(&"`format` must be html, csv, json or text"))?;
-    let (permit, root) = (place(&plane)?, plane.identity.dir.root().to_owned());
-    note_reading(
-        &plane,
+    let (permit, root) = (place(&context)?, context.identity.dir.root().to_owned());
+    record_read_access(
+        &context,
         &admin,
         format!("report&{}", query.unwrap_or_default()),
     )

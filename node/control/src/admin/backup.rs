@@ -25,11 +25,11 @@ use tollbook_state::command::SIGNED_BACKUPS;
 
 use super::api::BackupParts;
 use super::guard::Actor;
-use super::problem::AdminRefusal;
-use super::{Plane, audit, evidence, respond};
+use super::problem::AdminApiError;
+use super::{AdminContext, audit, evidence, respond};
 use crate::audit_log::{STATE_ACTION, state_query};
 use crate::dir::read_secret;
-use crate::payload::sealing;
+use crate::payload::day_key_encryption;
 
 /// The size of the chunks in which a segment is sent.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -43,11 +43,13 @@ const PAYLOADS_WITHIN: Duration = Duration::from_secs(5);
 const PAYLOADS_CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// Returns the parts of a backup other than the state.
-pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    if !plane.book.cluster.reach().borrow().whole {
-        return Err(AdminRefusal::BookPartial);
+pub(super) async fn parts(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    if !context.audit_log.cluster.reach().borrow().whole {
+        return Err(AdminApiError::AuditLogPartial);
     }
-    let dir = plane.identity.dir.clone();
+    let dir = context.identity.dir.clone();
     let read = tokio::task::spawn_blocking(move || {
         // List the segments before reading the checkpoint. The checkpoint then covers the pruning
         // record of any older segments that were deleted.
@@ -66,10 +68,10 @@ pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, A
             payloads_expired_before: Some(expired_before(&dir.log())).filter(|index| *index > 0),
         })
     });
-    let parts = read.await.map_err(|_panicked| AdminRefusal::Internal)?;
+    let parts = read.await.map_err(|_panicked| AdminApiError::Internal)?;
     let parts = parts.map_err(|error| {
         tracing::error!(%error, "cannot read the audit log's files");
-        AdminRefusal::Log
+        AdminApiError::Log
     })?;
     respond::object(StatusCode::OK, &parts, None)
 }
@@ -78,32 +80,37 @@ pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, A
 /// was acknowledged before this request. Before the state is sent, its digest is recorded and
 /// covered by a signed checkpoint.
 pub(super) async fn state(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     // Record the access first, because the state includes the grants' day keys.
-    evidence::told(&plane, &admin, "backup", String::new()).await?;
-    respond::catch_up(&plane).await?;
+    evidence::told(&context, &admin, "backup", String::new()).await?;
+    respond::catch_up(&context).await?;
     // `backup create` warns about the keys that stay plaintext.
-    if let Err(error) = Box::pin(sealing::seal_all(&plane.vault, &plane.members)).await {
+    if let Err(error) = Box::pin(day_key_encryption::seal_all(
+        &context.vault,
+        &context.members,
+    ))
+    .await
+    {
         tracing::debug!(%error, "the day keys were not sealed before a backup");
     }
     let (hash_sender, hash) = oneshot::channel();
     let (sender, mut pieces) = mpsc::channel(1);
-    let stored = plane.replica.stored().clone();
+    let stored = context.replica.stored().clone();
     drop(tokio::task::spawn_blocking(move || {
         if let Err(error) = stored.with_image(|image| send_state(image, hash_sender, &sender)) {
             tracing::warn!(%error, "the state was not sent for a backup");
             drop(sender.try_send(Err(error)));
         }
     }));
-    let hash = hash.await.map_err(|_failed| AdminRefusal::Internal)?;
-    if plane
+    let hash = hash.await.map_err(|_failed| AdminApiError::Internal)?;
+    if context
         .replica
         .read(|state| state.version() >= SIGNED_BACKUPS)
     {
-        evidence::told(&plane, &admin, STATE_ACTION, state_query(hash)).await?;
-        wait_until_signed(&plane).await?;
+        evidence::told(&context, &admin, STATE_ACTION, state_query(hash)).await?;
+        wait_until_signed(&context).await?;
     }
     let pieces = stream::poll_fn(move |context| pieces.poll_recv(context));
     Ok(octets(Body::from_stream(pieces)))
@@ -128,38 +135,38 @@ fn send_state(
 }
 
 /// Waits until this node has a signed checkpoint that covers all of its current records.
-async fn wait_until_signed(plane: &Plane) -> Result<(), AdminRefusal> {
-    let size = plane
+async fn wait_until_signed(context: &AdminContext) -> Result<(), AdminApiError> {
+    let size = context
         .replica
         .read(|state| state.head().map_or(0, Head::size));
-    let mut signed = plane.book.signed.subscribe();
+    let mut signed = context.audit_log.signed.subscribe();
     let covered = signed.wait_for(|signed| *signed >= size);
     match tokio::time::timeout(SIGNED_WITHIN, covered).await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(_)) | Err(_) => Err(AdminRefusal::BackupNotSigned),
+        Ok(Err(_)) | Err(_) => Err(AdminApiError::BackupNotSigned),
     }
 }
 
 /// Streams a segment's file, as far as it has been written.
 pub(super) async fn segment(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     first_index: Result<Path<u64>, PathRejection>,
-) -> Result<Response, AdminRefusal> {
-    let Path(first_index) = first_index.map_err(|_no_number| AdminRefusal::PathUnknown)?;
-    audit::note_reading(&plane, &admin, format!("segment={first_index}")).await;
-    let permit = Arc::clone(&plane.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
-    let folder = plane.identity.dir.log().join(layout::SEGMENTS);
+) -> Result<Response, AdminApiError> {
+    let Path(first_index) = first_index.map_err(|_no_number| AdminApiError::PathUnknown)?;
+    audit::record_read_access(&context, &admin, format!("segment={first_index}")).await;
+    let permit = Arc::clone(&context.readers).try_acquire_owned();
+    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    let folder = context.identity.dir.log().join(layout::SEGMENTS);
     let path = folder.join(layout::segment_name(first_index));
     let opened = tokio::task::spawn_blocking(move || File::open(path)).await;
-    let file = opened.map_err(|_panicked| AdminRefusal::Internal)?;
+    let file = opened.map_err(|_panicked| AdminApiError::Internal)?;
     let file = file.map_err(|error| {
         if error.kind() == io::ErrorKind::NotFound {
-            AdminRefusal::PathUnknown
+            AdminApiError::PathUnknown
         } else {
             tracing::error!(%error, "cannot read an audit log segment");
-            AdminRefusal::Log
+            AdminApiError::Log
         }
     })?;
     Ok(transfer(file.take(u64::MAX), permit))
@@ -168,23 +175,23 @@ pub(super) async fn segment(
 /// A range of a payload file, still encrypted. It is shorter if the file is, and empty if the file
 /// is missing: the client checks each payload against its record.
 pub(super) async fn payloads(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     range: Result<Path<(u64, u64, u64)>, PathRejection>,
-) -> Result<Response, AdminRefusal> {
-    let Path((file, at, bytes)) = range.map_err(|_no_numbers| AdminRefusal::PathUnknown)?;
-    audit::note_reading(&plane, &admin, format!("encrypted_payloads={file}")).await;
-    let permit = Arc::clone(&plane.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
+) -> Result<Response, AdminApiError> {
+    let Path((file, at, bytes)) = range.map_err(|_no_numbers| AdminApiError::PathUnknown)?;
+    audit::record_read_access(&context, &admin, format!("encrypted_payloads={file}")).await;
+    let permit = Arc::clone(&context.readers).try_acquire_owned();
+    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
     let deadline = tokio::time::Instant::now() + PAYLOADS_WITHIN;
-    while let status = plane.book.cluster.payloads().status()
+    while let status = context.audit_log.cluster.payloads().status()
         && !status.complete
         && status.lacking == 0
         && tokio::time::Instant::now() < deadline
     {
         tokio::time::sleep(PAYLOADS_CHECK_EVERY).await;
     }
-    let folder = plane.identity.dir.log().join(layout::PAYLOADS);
+    let folder = context.identity.dir.log().join(layout::PAYLOADS);
     let opened = respond::blocking(move || {
         let mut file = File::open(folder.join(layout::payload_name(file)))?;
         file.seek(SeekFrom::Start(at.min(file.metadata()?.len())))?;

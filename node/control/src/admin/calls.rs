@@ -16,15 +16,15 @@ use url::form_urlencoded;
 
 use tollbook_audit::Head;
 use tollbook_evidence::calls::{self, CallFilter, CallLine, CallLog, CallQuery, CallsError};
-use tollbook_state::command::{GrantId, Permission, Staff};
+use tollbook_state::command::{GrantId, Permission, RoleAssignment};
 use tollbook_state::limits::QUERY_BYTES;
 use tollbook_state::{Grant, State as ClusterState};
 use tollbook_upstream::with_causes;
 
 use super::guard::{self, Actor};
-use super::problem::AdminRefusal;
+use super::problem::AdminApiError;
 use super::respond::JsonBody;
-use super::{Plane, audit, evidence, log_search};
+use super::{AdminContext, audit, evidence, log_search};
 use crate::payload::Decryptor;
 use crate::payload_reader::DecryptingReader;
 
@@ -40,21 +40,21 @@ const CHUNK_BYTES: usize = 64 << 10;
 const CHUNKS_WAITING: usize = 2;
 
 pub(super) async fn search(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    Extension(staff): Extension<Option<Staff>>,
+    Extension(staff): Extension<Option<RoleAssignment>>,
     JsonBody(mut query): JsonBody<CallQuery>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     if query.reads_payloads() {
-        guard::require(&plane, staff.as_ref(), Permission::ReadPayloads)?;
+        guard::require(&context, staff.as_ref(), Permission::ReadPayloads)?;
     }
-    let permit = admit(&plane, &admin, std::slice::from_ref(&query)).await?;
-    plane
+    let permit = admit(&context, &admin, std::slice::from_ref(&query)).await?;
+    context
         .replica
         .read(|state| add_parts(state, &mut query.filter, true));
-    let mut log = open(&plane, &mut query.filter).await?;
-    let mut source = query.reads_payloads().then(|| reader(&plane));
-    Ok(streamed(&plane, permit, move |lines| {
+    let mut log = open(&context, &mut query.filter).await?;
+    let mut source = query.reads_payloads().then(|| reader(&context));
+    Ok(streamed(&context, permit, move |lines| {
         let source = source.as_mut().map(|source| source as _);
         let searched = calls::search(&mut log, &query, source, &mut |line| {
             lines.push(&line)?;
@@ -72,30 +72,30 @@ pub(super) async fn search(
 }
 
 pub(super) async fn payloads(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(mut filter): JsonBody<CallFilter>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     // Unlike a search, this response has no final line that could report missing records.
-    let reach = *plane.book.cluster.reach().borrow();
+    let reach = *context.audit_log.cluster.reach().borrow();
     if !reach.whole && reaches_before(&filter, reach.from) {
-        return Err(AdminRefusal::BookPartial);
+        return Err(AdminApiError::AuditLogPartial);
     }
     if filter.grants.len() > PAYLOAD_GRANTS_MAX {
-        return Err(AdminRefusal::Query {
+        return Err(AdminApiError::Query {
             reason: format!(
                 "one request can read the payloads of at most {PAYLOAD_GRANTS_MAX} grants; \
                  export single grants, or the whole audit log"
             ),
         });
     }
-    let permit = admit(&plane, &admin, &split_by_grants(filter.clone())).await?;
-    plane
+    let permit = admit(&context, &admin, &split_by_grants(filter.clone())).await?;
+    context
         .replica
         .read(|state| add_parts(state, &mut filter, false));
-    let mut log = open(&plane, &mut filter).await?;
-    let mut source = reader(&plane);
-    Ok(streamed(&plane, permit, move |lines| {
+    let mut log = open(&context, &mut filter).await?;
+    let mut source = reader(&context);
+    Ok(streamed(&context, permit, move |lines| {
         calls::payloads(&mut log, &filter, &mut source, &mut |line| match line {
             Some(line) => lines.push(&line),
             None => lines.flush(),
@@ -108,10 +108,10 @@ fn reaches_before(filter: &CallFilter, first: u64) -> bool {
     filter.from_index.is_none_or(|from| from < first)
 }
 
-fn reader(plane: &Plane) -> DecryptingReader {
-    let decryptor = Decryptor::live(Arc::clone(&plane.vault));
-    let cluster = &plane.book.cluster;
-    DecryptingReader::new(&plane.identity.dir.log(), decryptor)
+fn reader(context: &AdminContext) -> DecryptingReader {
+    let decryptor = Decryptor::live(Arc::clone(&context.vault));
+    let cluster = &context.audit_log.cluster;
+    DecryptingReader::new(&context.identity.dir.log(), decryptor)
         .with_peers(cluster.payloads().clone(), cluster.thread().clone())
 }
 
@@ -135,23 +135,23 @@ fn split_by_grants(mut filter: CallFilter) -> Vec<CallQuery> {
 
 /// Checks the queries of one request, and records the access.
 async fn admit(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     queries: &[CallQuery],
-) -> Result<OwnedSemaphorePermit, AdminRefusal> {
-    let invalid = |reason: String| AdminRefusal::Query { reason };
+) -> Result<OwnedSemaphorePermit, AdminApiError> {
+    let invalid = |reason: String| AdminApiError::Query { reason };
     let checked = queries.iter().try_for_each(CallQuery::check);
     checked.map_err(|error| invalid(error.to_string()))?;
-    let permit = Arc::clone(&plane.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
+    let permit = Arc::clone(&context.readers).try_acquire_owned();
+    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
     for query in queries {
         let terms = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(query.terms())
             .finish();
         if !query.reads_payloads() {
-            audit::note_reading(plane, admin, terms).await;
+            audit::record_read_access(context, admin, terms).await;
         } else if terms.len() <= QUERY_BYTES {
-            evidence::told(plane, admin, READ_PAYLOADS, terms).await?;
+            evidence::told(context, admin, READ_PAYLOADS, terms).await?;
         } else {
             return Err(invalid(format!(
                 "a search that reads payloads is recorded in full, so its filters must fit into \
@@ -179,11 +179,11 @@ fn add_parts(state: &ClusterState, filter: &mut CallFilter, with_sso: bool) {
 
 /// Opens the audit log, and limits the filter to the existing records, because a search of a busy
 /// log would otherwise never finish.
-async fn open(plane: &Plane, filter: &mut CallFilter) -> Result<CallLog, AdminRefusal> {
-    let size = plane.replica.read(|state| state.head().map(Head::size));
+async fn open(context: &AdminContext, filter: &mut CallFilter) -> Result<CallLog, AdminApiError> {
+    let size = context.replica.read(|state| state.head().map(Head::size));
     filter.until_index = [size, filter.until_index].into_iter().flatten().min();
-    filter.selected_user = log_search::select_user(plane, filter.user.as_deref()).await?;
-    log_search::open(plane).await
+    filter.selected_user = log_search::select_user(context, filter.user.as_deref()).await?;
+    log_search::open(context).await
 }
 
 /// Collects lines into chunks for the response's body.
@@ -220,7 +220,7 @@ impl LineSender {
 /// Runs `work` on a blocking thread and streams its lines. On failure the body is aborted, so that
 /// the client does not mistake a partial response for a complete one.
 fn streamed(
-    plane: &Plane,
+    context: &AdminContext,
     permit: OwnedSemaphorePermit,
     work: impl FnOnce(&mut LineSender) -> Result<(), CallsError> + Send + 'static,
 ) -> Response {
@@ -228,7 +228,7 @@ fn streamed(
     let mut lines = LineSender {
         chunk: Vec::new(),
         chunks,
-        stopping: plane.gate.health.stopping.clone(),
+        stopping: context.gateway.health.stopping.clone(),
     };
     let worker = tokio::task::spawn_blocking(move || {
         let _permit = permit;

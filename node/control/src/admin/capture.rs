@@ -11,12 +11,14 @@ use tollbook_state::command::Command;
 use super::api::{CaptureChange, CaptureStatus};
 use super::guard::Actor;
 use super::operations::capture::{self, SECOND_US};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::{Plane, respond, submit};
+use super::{AdminContext, respond, submit};
 
-pub(super) async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let status = plane.replica.read(|state| {
+pub(super) async fn show(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let status = context.replica.read(|state| {
         let setting = state.capture();
         CaptureStatus {
             level: setting.level.name().to_owned(),
@@ -29,17 +31,17 @@ pub(super) async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
 }
 
 pub(super) async fn change(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(change): JsonBody<CaptureChange>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let (setting, keys) = plane.replica.read(|state| capture::put(state, &change))?;
-    submit::create_keys(&plane, &admin, keys).await?;
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let (setting, keys) = context.replica.read(|state| capture::put(state, &change))?;
+    submit::create_keys(&context, &admin, keys).await?;
     let (actor, title) = (admin.0.clone(), "change payload capture".to_owned());
     let put = Command::CapturePut { actor, setting };
-    problem::done(submit::commit(&plane, &admin, title, &put).await?)?;
+    problem::done(submit::commit(&context, &admin, title, &put).await?)?;
     // A call that follows the response is captured on every node that is responding.
-    plane.probe.wait_until_applied().await;
-    show(State(plane)).await
+    context.probe.wait_until_applied().await;
+    show(State(context)).await
 }

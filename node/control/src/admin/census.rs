@@ -11,24 +11,27 @@ use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantId, PAYLOADS};
 
 use super::api::{CensusRequest, CensusTaken};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::{Plane, respond, submit};
+use super::{AdminContext, respond, submit};
 
 pub(super) async fn take(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     JsonBody(CensusRequest { grants }): JsonBody<CensusRequest>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    submit::check_version(&plane, PAYLOADS)?;
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    submit::check_version(&context, PAYLOADS)?;
     // A malformed ID has no records, like the ID of a removed grant.
     let ids = grants
         .iter()
         .map(|id| id.as_bytes().try_into().map(GrantId));
     let grants = ids.flatten().collect();
-    let counted = plane.replica.commit(&Command::CensusOf { grants }).await?;
+    let counted = context
+        .replica
+        .commit(&Command::CensusOf { grants })
+        .await?;
     let CommandResult::Recorded { first, count } = counted else {
-        return problem::recorded(counted).and(Err(AdminRefusal::Internal));
+        return problem::recorded(counted).and(Err(AdminApiError::Internal));
     };
     let records = (first..first.saturating_add(count)).collect();
     respond::object(StatusCode::OK, &CensusTaken { records }, None)

@@ -8,39 +8,41 @@ use http::StatusCode;
 
 use tollbook_audit::hex;
 use tollbook_state::command::{
-    AdminCommand, ChangeKind, Command, ConsoleCommand, ProposedChange, Staff,
+    AdminCommand, ChangeKind, Command, ConsoleCommand, ProposedChange, RoleAssignment,
 };
 use tollbook_state::{
-    ApprovalStatus, ChangeRequest, CommandResult, NotDecided, State as ClusterState,
+    ApprovalFailure, ApprovalStatus, ChangeRequest, CommandResult, State as ClusterState,
 };
 
-use super::api::{AskedCall, AskedCallInFull, PlanItem, SecondPersonNew, SecondPersonSetting};
+use super::api::{AskedCall, AskedCallInFull, PlanItem, TwoPersonNew, TwoPersonSetting};
 use super::declarative::{self, describe};
 use super::guard::Actor;
 use super::operations::checks;
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
 use super::submit::{self, ID_BYTES, check_version, propose};
-use super::{Plane, policies, respond};
+use super::{AdminContext, policies, respond};
 use crate::times;
 
-pub(super) async fn setting(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    answer(&plane, None)
+pub(super) async fn setting(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    answer(&context, None)
 }
 
 pub(super) async fn set(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(Actor(actor)): Extension<Actor>,
-    Extension(staff): Extension<Option<Staff>>,
-    JsonBody(SecondPersonNew {
+    Extension(staff): Extension<Option<RoleAssignment>>,
+    JsonBody(TwoPersonNew {
         setting,
         break_glass,
-    }): JsonBody<SecondPersonNew>,
-) -> Result<Response, AdminRefusal> {
-    check_version(&plane, setting.version())?;
-    respond::catch_up(&plane).await?;
+    }): JsonBody<TwoPersonNew>,
+) -> Result<Response, AdminApiError> {
+    check_version(&context, setting.version())?;
+    respond::catch_up(&context).await?;
     let (result, request) = match break_glass {
-        Some(_) if staff.is_some() => return Err(AdminRefusal::BreakGlass),
+        Some(_) if staff.is_some() => return Err(AdminApiError::BreakGlass),
         Some(reason) => {
             checks::reason(&reason)?;
             tracing::error!(
@@ -49,7 +51,7 @@ pub(super) async fn set(
                 "two-person approval is being changed with break-glass access"
             );
             (
-                plane
+                context
                     .replica
                     .commit(
                         &ConsoleCommand::Force {
@@ -65,7 +67,7 @@ pub(super) async fn set(
         }
         None => {
             propose(
-                &plane,
+                &context,
                 ProposedChange::Setting(actor, setting),
                 ChangeKind::Change,
             )
@@ -73,20 +75,22 @@ pub(super) async fn set(
         }
     };
     if request.is_none() {
-        problem::put(result, "", |_| AdminRefusal::Internal, None)?;
+        problem::put(result, "", |_| AdminApiError::Internal, None)?;
     }
-    answer(&plane, request)
+    answer(&context, request)
 }
 
-fn answer(plane: &Plane, request: Option<String>) -> Result<Response, AdminRefusal> {
+fn answer(context: &AdminContext, request: Option<String>) -> Result<Response, AdminApiError> {
     let status = request
         .as_ref()
         .map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
-    let shown = plane.replica.read(|state| SecondPersonSetting {
-        setting: state.second_person(),
+    let shown = context.replica.read(|state| TwoPersonSetting {
+        setting: state.two_person(),
         approvers: state.approvers().count(),
-        glass_broken: state.broken_glass().map(|broken| times::time(broken.time)),
-        reason: state.broken_glass().map(|broken| broken.reason.clone()),
+        glass_broken: state
+            .last_break_glass()
+            .map(|broken| times::time(broken.time)),
+        reason: state.last_break_glass().map(|broken| broken.reason.clone()),
         request,
     });
     respond::object(status, &shown, None)
@@ -96,8 +100,8 @@ pub(super) fn is_id(id: &str) -> bool {
     id.len() == 2 * ID_BYTES
 }
 
-fn find(plane: &Plane, id: &str) -> Result<ChangeRequest, AdminRefusal> {
-    plane
+fn find(context: &AdminContext, id: &str) -> Result<ChangeRequest, AdminApiError> {
+    context
         .replica
         .read(|state| {
             state
@@ -105,30 +109,34 @@ fn find(plane: &Plane, id: &str) -> Result<ChangeRequest, AdminRefusal> {
                 .find(|one| one.id.eq_ignore_ascii_case(id))
                 .cloned()
         })
-        .ok_or(AdminRefusal::RequestUnknown)
+        .ok_or(AdminApiError::RequestUnknown)
 }
 
-pub(super) async fn show(plane: &Plane, user: &Actor, id: &str) -> Result<Response, AdminRefusal> {
-    respond::catch_up(plane).await?;
-    if !plane
+pub(super) async fn show(
+    context: &AdminContext,
+    user: &Actor,
+    id: &str,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(context).await?;
+    if !context
         .replica
         .read(|state| state.role_servers(&user.0).is_empty())
     {
-        return Err(AdminRefusal::NotDecided(NotDecided::Limited));
+        return Err(AdminApiError::NotDecided(ApprovalFailure::Limited));
     }
-    let request = find(plane, id)?;
+    let request = find(context, id)?;
     let mut full = AskedCallInFull {
-        request: plane.replica.read(|state| shown(state, &request)),
+        request: context.replica.read(|state| shown(state, &request)),
         ..AskedCallInFull::default()
     };
     if let Some(put) = request.change.policy() {
         full.text = Some(put.text.clone());
-        full.differences = policies::compare(plane, put).await?.0;
+        full.differences = policies::compare(context, put).await?.0;
     }
     let commands = commands_of(&request);
     if !commands.is_empty() {
         full.plan =
-            declarative::on_copy(plane, move |state| describe::plan(state, &commands)).await?;
+            declarative::on_copy(context, move |state| describe::plan(state, &commands)).await?;
         let lines = full.plan.iter().flat_map(PlanItem::lines);
         full.text = Some(lines.map(|line| line + "\n").collect());
     }
@@ -150,16 +158,16 @@ fn commands_of(request: &ChangeRequest) -> Vec<Command> {
 
 /// `decision` is an approval with its reason, if any, or the reason for a rejection.
 pub(super) async fn decide(
-    plane: &Plane,
-    person: String,
+    context: &AdminContext,
+    user: String,
     id: &str,
     decision: Result<Option<String>, String>,
-) -> Result<Response, AdminRefusal> {
-    let pending = find(plane, id)?;
+) -> Result<Response, AdminApiError> {
+    let pending = find(context, id)?;
     let request = pending.id.clone();
     let command: Command = match decision {
         Ok(Some(reason)) => AdminCommand::Approve {
-            person,
+            user,
             request,
             reason,
         }
@@ -167,24 +175,24 @@ pub(super) async fn decide(
         Ok(None) | Err(_) => {
             let refusal = decision.err();
             ConsoleCommand::Decide {
-                person,
+                user,
                 request,
                 refusal,
             }
             .into()
         }
     };
-    check_version(plane, command.version())?;
-    let result = plane.replica.commit(&command).await?;
+    check_version(context, command.version())?;
+    let result = context.replica.commit(&command).await?;
     if result == CommandResult::NotFound {
-        return Err(AdminRefusal::RequestUnknown);
+        return Err(AdminApiError::RequestUnknown);
     }
     problem::recorded(result)?;
-    let decided = find(plane, id)?;
+    let decided = find(context, id)?;
     if decided.status == ApprovalStatus::Approved {
-        submit::follow_up(plane, &commands_of(&pending)).await;
+        submit::follow_up(context, &commands_of(&pending)).await;
     }
-    let decided = plane.replica.read(|state| shown(state, &decided));
+    let decided = context.replica.read(|state| shown(state, &decided));
     respond::object(StatusCode::OK, &decided, None)
 }
 
@@ -196,7 +204,7 @@ pub(super) fn shown(state: &ClusterState, request: &ChangeRequest) -> AskedCall 
         owner: Some(request.change.actor().to_owned()),
         change: Some(request.change.title()),
         digest: request.change.policy().map(|put| hex(&put.digest.0)),
-        people: match request.status {
+        approver_count: match request.status {
             ApprovalStatus::Approved => approvers.len().try_into().unwrap_or(u8::MAX),
             ApprovalStatus::Waiting | ApprovalStatus::Refused | ApprovalStatus::Void => {
                 state.approvals_needed(request.change.actor())

@@ -7,21 +7,21 @@ use axum::response::Response;
 use http::header::USER_AGENT;
 use http::{HeaderMap, StatusCode};
 
-use tollbook_clients::{Client, GateLink, System, snippet, variable};
+use tollbook_clients::{Client, GatewayLink, System, snippet, variable};
 
 use super::api::{ClientLines, Grant};
 use super::operations::grants::find;
-use super::problem::AdminRefusal;
-use super::{Plane, grants, respond};
+use super::problem::AdminApiError;
+use super::{AdminContext, grants, respond};
 
 pub(super) async fn show(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
     headers: HeaderMap,
-) -> Result<Response, AdminRefusal> {
-    let grant = plane
+) -> Result<Response, AdminApiError> {
+    let grant = context
         .replica
-        .read(|state| find(state, &name).map(|it| grants::shown(&plane, state, it)))?;
+        .read(|state| find(state, &name).map(|it| grants::shown(&context, state, it)))?;
     respond::object(StatusCode::OK, &lines(&grant, system(&headers)), None)
 }
 
@@ -38,10 +38,10 @@ pub(super) fn system(headers: &HeaderMap) -> System {
 pub(super) fn lines(grant: &Grant, system: System) -> Vec<ClientLines> {
     let (server, endpoint) = grant.client_entry();
     let token = grant.token_name(endpoint);
-    let link = GateLink {
+    let link = GatewayLink {
         endpoint: endpoint.to_owned(),
         variable: variable(token),
-        program: "tollbook".to_owned(),
+        executable: "tollbook".to_owned(),
         token_file: format!("/path/to/{token}.token"),
     };
     let clients = Client::ALL.map(|client| {

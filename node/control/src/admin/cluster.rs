@@ -15,9 +15,9 @@ use tollbook_state::command::{Command, JoinTokenId, JoinTokenPut, Micros};
 
 use super::api::{self, ClusterNode, ClusterRole, ClusterStatus, JoinTokenMade, TransferTo};
 use super::guard::Actor;
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::{Plane, respond, submit};
+use super::{AdminContext, respond, submit};
 use crate::cluster::ca_rotation;
 use crate::cluster::join_token::Invitation;
 use crate::cluster::membership;
@@ -29,18 +29,18 @@ const TOKEN_US: u64 = 15 * 60 * 1_000_000;
 
 /// Creates a single-use join token.
 pub(super) async fn token(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-) -> Result<Response, AdminRefusal> {
-    let identity = &plane.identity;
+) -> Result<Response, AdminApiError> {
+    let identity = &context.identity;
     let authority = identity.dir.authority(&identity.config.cluster.origin);
-    let authority = authority.map_err(AdminRefusal::NoAuthority)?;
-    let token = Token::generate(TokenClass::Join).map_err(|_| AdminRefusal::Random)?;
+    let authority = authority.map_err(AdminApiError::NoAuthority)?;
+    let token = Token::generate(TokenClass::Join).map_err(|_| AdminApiError::Random)?;
     let made = Invitation {
         token,
         authority: authority.certificate().fingerprint(),
     };
-    let now = respond::now(&plane);
+    let now = respond::now(&context);
     let expires = Micros(now.0.saturating_add(TOKEN_US));
     let put = JoinTokenPut {
         actor: admin.0.clone(),
@@ -49,15 +49,15 @@ pub(super) async fn token(
         expires,
     };
     let title = "create a join token".to_owned();
-    let result = submit::commit(&plane, &admin, title, &Command::JoinTokenPut(put)).await;
+    let result = submit::commit(&context, &admin, title, &Command::JoinTokenPut(put)).await;
     let result = result.map_err(|refusal| refusal.with_secrets(Some(&made.expose()), None))?;
     problem::put(
         result,
         made.token.id_text(),
-        |_| AdminRefusal::Internal,
+        |_| AdminApiError::Internal,
         None,
     )?;
-    let status = plane.members.status();
+    let status = context.members.status();
     let me = status.members.get(&status.node);
     let shown = JoinTokenMade {
         id: made.token.id_text().to_owned(),
@@ -68,18 +68,20 @@ pub(super) async fn token(
     respond::object(StatusCode::CREATED, &shown, None)
 }
 
-pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let told = plane.probe.ask_all().await;
-    respond::object(StatusCode::OK, &shown(&plane, &told), None)
+pub(super) async fn status(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let told = context.probe.ask_all().await;
+    respond::object(StatusCode::OK, &shown(&context, &told), None)
 }
 
 /// Promotes a learner to a voter.
 pub(super) async fn promote(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    change(&plane, &admin, &name, "promote", |node| {
+) -> Result<Response, AdminApiError> {
+    change(&context, &admin, &name, "promote", |node| {
         MemberChange::Promote { node }
     })
     .await
@@ -87,30 +89,30 @@ pub(super) async fn promote(
 
 /// Removes a node from the cluster permanently.
 pub(super) async fn remove(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    change(&plane, &admin, &name, "remove", |node| {
+) -> Result<Response, AdminApiError> {
+    change(&context, &admin, &name, "remove", |node| {
         MemberChange::Remove { node }
     })
     .await
 }
 
 async fn change(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     name: &str,
     what: &'static str,
     change: fn(NodeId) -> MemberChange,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(plane).await?;
-    let (node, member) = find(plane.members.status(), name)?;
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(context).await?;
+    let (node, member) = find(context.members.status(), name)?;
     if matches!(change(node), MemberChange::Remove { .. }) {
-        check_not_last_copy(plane, node, &member.peer.name).await?;
+        check_not_last_copy(context, node, &member.peer.name).await?;
     }
     submit::action(
-        plane,
+        context,
         admin,
         format!("{what} node {node} ({})", member.peer.name),
     )
@@ -121,8 +123,8 @@ async fn change(
         what,
         "a cluster membership change was requested"
     );
-    plane.members.change(change(node)).await?;
-    let changed = plane.members.status();
+    context.members.change(change(node)).await?;
+    let changed = context.members.status();
     let role = changed.members.get(&node).map(|m| role(&changed, node, m));
     let shown = api::MemberChanged {
         id: node,
@@ -134,11 +136,15 @@ async fn change(
 
 /// New members copy old records and payloads in the background. Until one of them has finished, the
 /// node that they copy from must stay.
-async fn check_not_last_copy(plane: &Plane, node: NodeId, name: &str) -> Result<(), AdminRefusal> {
-    let reports = plane.probe.ask_all().await;
+async fn check_not_last_copy(
+    context: &AdminContext,
+    node: NodeId,
+    name: &str,
+) -> Result<(), AdminApiError> {
+    let reports = context.probe.ask_all().await;
     let complete = reports
         .iter()
-        .filter(|(_, report)| report.book.whole && !report.payloads_incomplete);
+        .filter(|(_, report)| report.audit_log.whole && !report.payloads_incomplete);
     if reports.len() > 1 && complete.map(|(id, _)| *id).eq([node]) {
         let reason = format!(
             "node `{name}` is the only reachable node with the whole audit log and all payloads; \
@@ -151,35 +157,35 @@ async fn check_not_last_copy(plane: &Plane, node: NodeId, name: &str) -> Result<
 
 /// Transfers leadership, and returns once the target is the leader.
 pub(super) async fn transfer(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(TransferTo { to }): JsonBody<TransferTo>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
     let to = match to {
-        Some(name) => find(plane.members.status(), &name)?.0,
-        None => membership::successor(&plane.probe)
+        Some(name) => find(context.members.status(), &name)?.0,
+        None => membership::successor(&context.probe)
             .await
-            .ok_or(AdminRefusal::NoOtherVoter)?,
+            .ok_or(AdminApiError::NoOtherVoter)?,
     };
     tracing::info!(actor = admin.0, to, "a leadership transfer was requested");
-    let from = plane.members.status().leader;
-    hand_over(&plane, to).await?;
+    let from = context.members.status().leader;
+    hand_over(&context, to).await?;
     let transferred = api::Transferred { from, leader: to };
     respond::object(StatusCode::OK, &transferred, None)
 }
 
 /// Rotates the cluster CA and gives all members new certificates. Safe to repeat.
 pub(super) async fn renew_authority(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-) -> Result<Response, AdminRefusal> {
-    submit::action(&plane, &admin, "rotate the cluster CA".to_owned()).await?;
+) -> Result<Response, AdminApiError> {
+    submit::action(&context, &admin, "rotate the cluster CA".to_owned()).await?;
     tracing::info!(actor = admin.0, "a cluster CA rotation was requested");
-    let fingerprint = ca_rotation::renew(&plane.identity, &plane.members).await?;
+    let fingerprint = ca_rotation::renew(&context.identity, &context.members).await?;
     let renewed = api::AuthorityRenewed {
         authority: fingerprint.to_string(),
-        nodes: plane.members.status().members.len(),
+        nodes: context.members.status().members.len(),
     };
     respond::object(StatusCode::OK, &renewed, None)
 }
@@ -187,39 +193,39 @@ pub(super) async fn renew_authority(
 /// Stops accepting new calls, and transfers leadership if another voter can take it. Safe to
 /// repeat.
 pub(super) async fn drain(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     tracing::info!(
         actor = admin.0,
         "the node is draining and accepts no new calls until it is restarted"
     );
-    plane.gate.health.drain();
-    if plane.members.status().leads
-        && let Some(to) = membership::successor(&plane.probe).await
+    context.gateway.health.drain();
+    if context.members.status().leads
+        && let Some(to) = membership::successor(&context.probe).await
     {
-        hand_over(&plane, to).await?;
+        hand_over(&context, to).await?;
     }
-    let status = plane.members.status();
+    let status = context.members.status();
     let drained = api::Drained {
         id: status.node,
-        name: plane.identity.config.node.name.clone(),
+        name: context.identity.config.node.name.clone(),
         leader: status.leader,
-        calls: plane.gate.calls(),
+        calls: context.gateway.calls(),
     };
     respond::object(StatusCode::OK, &drained, None)
 }
 
-async fn hand_over(plane: &Plane, to: NodeId) -> Result<(), AdminRefusal> {
-    if membership::hand_over(&plane.members, to).await? {
+async fn hand_over(context: &AdminContext, to: NodeId) -> Result<(), AdminApiError> {
+    if membership::hand_over(&context.members, to).await? {
         Ok(())
     } else {
-        Err(AdminRefusal::NotHandedOver { node: to })
+        Err(AdminApiError::NotHandedOver { node: to })
     }
 }
 
 /// Finds a member by ID, or else by name.
-fn find(status: MemberStatus, text: &str) -> Result<(NodeId, Member), AdminRefusal> {
+fn find(status: MemberStatus, text: &str) -> Result<(NodeId, Member), AdminApiError> {
     let by_id = text
         .parse()
         .ok()
@@ -229,7 +235,7 @@ fn find(status: MemberStatus, text: &str) -> Result<(NodeId, Member), AdminRefus
         Some(wanted) => *id == wanted,
         None => member.peer.name == text,
     });
-    found.ok_or_else(|| AdminRefusal::NodeUnknown {
+    found.ok_or_else(|| AdminApiError::NodeUnknown {
         name: text.chars().filter(|c| !c.is_control()).take(64).collect(),
     })
 }
@@ -246,10 +252,10 @@ fn role(status: &MemberStatus, id: NodeId, member: &Member) -> ClusterRole {
 
 /// Builds the cluster status from the nodes' reports. For a node that did not respond, it uses the
 /// last known information.
-pub(super) fn shown(plane: &Plane, told: &BTreeMap<NodeId, NodeReport>) -> ClusterStatus {
+pub(super) fn shown(context: &AdminContext, told: &BTreeMap<NodeId, NodeReport>) -> ClusterStatus {
     // Read after collecting the reports, because the responses update each peer's last contact time
     // and clock offset.
-    let status = plane.members.status();
+    let status = context.members.status();
     let leader = status.leader.and_then(|leader| told.get(&leader));
     let last = leader.map(|leader| leader.last_log);
     let last = last.or_else(|| told.values().map(|told| told.last_log).max());
@@ -258,7 +264,7 @@ pub(super) fn shown(plane: &Plane, told: &BTreeMap<NodeId, NodeReport>) -> Clust
         let told = told.get(id);
         let matched = member.matched.or_else(|| leader?.matched.get(id).copied());
         let applied = told.map(|told| told.applied).or(matched);
-        let started = plane.replica.read(|state| {
+        let started = context.replica.read(|state| {
             let started = state.started(u32::try_from(*id).ok()?);
             started.map(|started| (started.start, started.software.clone()))
         });
@@ -284,14 +290,14 @@ pub(super) fn shown(plane: &Plane, told: &BTreeMap<NodeId, NodeReport>) -> Clust
                 .map(|heard| u64::try_from(heard.ago.as_millis()).unwrap_or(u64::MAX)),
             clock_ahead_us: member.heard.map(|heard| heard.ahead_us),
             sync: told.and_then(|told| told.sync),
-            book: told.map(|told| told.book),
+            audit_log: told.map(|told| told.audit_log),
             certificate_expires: told.map(|told| told.certificate_expires.clone()),
             calls: told.map(|told| told.calls),
             disk_free: told.and_then(|told| told.disk_free),
             not_ready: told.map_or_else(Vec::new, |told| told.not_ready.clone()),
         });
     }
-    let (cluster, version) = plane.replica.read(|state| {
+    let (cluster, version) = context.replica.read(|state| {
         let origin = state.genesis().map(|genesis| genesis.origin.clone());
         (origin, state.version())
     });

@@ -13,20 +13,20 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{
-    ConsoleCommand, Permission, Staff, StaffRole, Ticket, TicketHolder, TokenHash,
+    ConsoleCommand, Permission, RoleAssignment, StaffRole, Ticket, TicketHolder, TokenHash,
 };
 
 use super::api::{ConsoleLink, Me, SessionNew, SignInWays};
 use super::guard::{self, Actor};
 use super::operations::roles;
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::sessions::{self, Bearer, SESSION_FOR};
-use super::{Plane, respond, sso_roles, static_files};
+use super::sessions::{self, AdminCredential, SESSION_FOR};
+use super::{AdminContext, respond, sso_roles, static_files};
 use crate::tickets::TicketPurpose;
 
 /// The console's pages, which need neither token nor session.
-pub(super) fn pages() -> Router<Arc<Plane>> {
+pub(super) fn pages() -> Router<Arc<AdminContext>> {
     let to_console = get(async || Redirect::to("/console/"));
     static_files::routes()
         .route("/", to_console.clone())
@@ -35,14 +35,14 @@ pub(super) fn pages() -> Router<Arc<Plane>> {
 }
 
 pub(super) async fn me(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    Extension(staff): Extension<Option<Staff>>,
-) -> Result<Response, AdminRefusal> {
+    Extension(staff): Extension<Option<RoleAssignment>>,
+) -> Result<Response, AdminApiError> {
     let me = Me {
         name: admin.0,
-        is_person: staff.is_some(),
-        is_dev: plane.is_dev,
+        is_user: staff.is_some(),
+        is_dev: context.is_dev,
         role: staff.map_or(StaffRole::Administrator, |staff| staff.role),
     };
     respond::object(StatusCode::OK, &me, None)
@@ -51,57 +51,61 @@ pub(super) async fn me(
 /// Creates a sign-in link. This requires the token itself, so that a session cannot create another
 /// session that outlasts it.
 pub(super) async fn link(
-    State(plane): State<Arc<Plane>>,
-    Extension(bearer): Extension<Bearer>,
+    State(context): State<Arc<AdminContext>>,
+    Extension(bearer): Extension<AdminCredential>,
     headers: HeaderMap,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     if !headers.contains_key(http::header::AUTHORIZATION) {
-        return Err(AdminRefusal::TokenMissing);
+        return Err(AdminApiError::TokenMissing);
     }
     respond::object(
         StatusCode::OK,
         &ConsoleLink {
-            path: plane.console.sessions.link(bearer),
+            path: context.console.sessions.link(bearer),
         },
         None,
     )
 }
 
-pub(super) async fn ways(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn ways(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
     let ways = SignInWays {
-        people: plane.broker.people.url.clone(),
-        has_provider: plane.replica.read(|state| state.sign_in_rules().is_some()),
+        sso: context.broker.sso.url.clone(),
+        has_provider: context
+            .replica
+            .read(|state| state.sign_in_rules().is_some()),
     };
     respond::object(StatusCode::OK, &ways, None)
 }
 
 pub(super) async fn begin(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     headers: HeaderMap,
     JsonBody(asked): JsonBody<SessionNew>,
-) -> Result<Response, AdminRefusal> {
-    guard::check_names(&plane, &headers)?;
-    guard::check_own_page(&Method::POST, &headers)?;
+) -> Result<Response, AdminApiError> {
+    guard::check_names(&context, &headers)?;
+    guard::check_same_origin(&Method::POST, &headers)?;
     let bearer = match (asked.token, asked.code, asked.verifier) {
         (Some(token), None, None) => Token::parse_as(TokenClass::Admin, token.trim())
-            .map_err(AdminRefusal::TokenWrong)
-            .and_then(|token| guard::bearer_of(&plane, &token)),
-        (None, Some(code), None) => plane.console.sessions.use_link(&code),
+            .map_err(AdminApiError::TokenWrong)
+            .and_then(|token| guard::bearer_of(&context, &token)),
+        (None, Some(code), None) => context.console.sessions.use_link(&code),
         (None, Some(code), Some(verifier)) => {
             confirmed(
-                &plane,
+                &context,
                 TicketPurpose::Console(&challenge(&verifier)).hash(&code),
             )
             .await
         }
-        _ => Err(AdminRefusal::TokenMissing),
+        _ => Err(AdminApiError::TokenMissing),
     };
     let bearer =
         bearer.inspect_err(|error| tracing::warn!(%error, "a console sign-in was rejected"))?;
-    let (admin, staff) = guard::authorize(&plane, &bearer, Permission::Read).await?;
+    let (admin, staff) = guard::authorize(&context, &bearer, Permission::Read).await?;
     tracing::info!(admin = admin.0, "a user signed in to the console");
     let response = me(
-        State(Arc::clone(&plane)),
+        State(Arc::clone(&context)),
         Extension(admin),
         Extension(staff),
     )
@@ -109,22 +113,22 @@ pub(super) async fn begin(
     Ok(sessions::with_cookie(
         response,
         &guard::cookie_name(&headers),
-        &plane.console.sessions.begin(bearer),
+        &context.console.sessions.begin(bearer),
         SESSION_FOR,
     ))
 }
 
 pub(super) async fn end(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     headers: HeaderMap,
-) -> Result<Response, AdminRefusal> {
-    guard::check_own_page(&Method::DELETE, &headers)?;
+) -> Result<Response, AdminApiError> {
+    guard::check_same_origin(&Method::DELETE, &headers)?;
     let name = guard::cookie_name(&headers);
     if let Some(session) = sessions::of_cookie(&headers, &name) {
-        plane.console.sessions.end(session);
+        context.console.sessions.end(session);
     }
     Ok(sessions::with_cookie(
-        ways(State(plane)).await?,
+        ways(State(context)).await?,
         &name,
         "",
         Duration::ZERO,
@@ -132,17 +136,20 @@ pub(super) async fn end(
 }
 
 /// Redeems the code of a user who has signed in at the identity provider, and finds their role.
-async fn confirmed(plane: &Plane, code: TokenHash) -> Result<Bearer, AdminRefusal> {
-    let TicketHolder::Person(person) = ticket_holder(plane, code)? else {
-        return Err(AdminRefusal::LinkUnknown);
+async fn confirmed(
+    context: &AdminContext,
+    code: TokenHash,
+) -> Result<AdminCredential, AdminApiError> {
+    let TicketHolder::User(user) = ticket_holder(context, code)? else {
+        return Err(AdminApiError::LinkUnknown);
     };
-    use_ticket(plane, code, None).await?;
-    let assigned = plane.replica.read(|state| roles::assigned(state, &person));
+    use_ticket(context, code, None).await?;
+    let assigned = context.replica.read(|state| roles::assigned(state, &user));
     let staff = match assigned {
         Ok(staff) => staff,
-        Err(_) => sso_roles::begin(plane, &person).await?.0,
+        Err(_) => sso_roles::begin(context, &user).await?.0,
     };
-    Ok(Bearer::Person(staff.person, staff.token))
+    Ok(AdminCredential::User(staff.user, staff.token))
 }
 
 /// Computes the PKCE code challenge (RFC 7636, `S256`).
@@ -150,24 +157,27 @@ pub(super) fn challenge(verifier: &str) -> String {
     Base64UrlUnpadded::encode_string(&Sha256::digest(verifier))
 }
 
-pub(super) fn ticket_holder(plane: &Plane, hash: TokenHash) -> Result<TicketHolder, AdminRefusal> {
-    match plane.replica.read(|state| state.ticket(&hash).cloned()) {
-        None => Err(AdminRefusal::LinkUnknown),
-        Some(ticket) if ticket.is_used => Err(AdminRefusal::LinkUsed),
-        Some(ticket) if ticket.until <= respond::now(plane) => Err(AdminRefusal::LinkLate),
+pub(super) fn ticket_holder(
+    context: &AdminContext,
+    hash: TokenHash,
+) -> Result<TicketHolder, AdminApiError> {
+    match context.replica.read(|state| state.ticket(&hash).cloned()) {
+        None => Err(AdminApiError::LinkUnknown),
+        Some(ticket) if ticket.is_used => Err(AdminApiError::LinkUsed),
+        Some(ticket) if ticket.until <= respond::now(context) => Err(AdminApiError::LinkLate),
         Some(ticket) => Ok(ticket.holder),
     }
 }
 
 /// Consumes a single-use ticket. Of two concurrent attempts, one is rejected.
 pub(super) async fn use_ticket(
-    plane: &Plane,
+    context: &AdminContext,
     hash: TokenHash,
     next: Option<Ticket>,
-) -> Result<(), AdminRefusal> {
-    let result = plane
+) -> Result<(), AdminApiError> {
+    let result = context
         .replica
         .commit(&ConsoleCommand::TicketUse(hash, next).into())
         .await?;
-    problem::put(result, "", |_| AdminRefusal::LinkUsed, None).map(drop)
+    problem::put(result, "", |_| AdminApiError::LinkUsed, None).map(drop)
 }

@@ -18,9 +18,9 @@ use tollbook_state::command::{GrantId, UserId};
 
 use super::api::{CallCounts, CountRow, LiveCall, LiveCalls};
 use super::guard::Actor;
-use super::problem::AdminRefusal;
-use super::respond::Queried;
-use super::{Plane, audit, respond};
+use super::problem::AdminApiError;
+use super::respond::QueryParams;
+use super::{AdminContext, audit, respond};
 use crate::counts::Counts;
 use crate::counts::table::{CallSum, CountKey, MINUTE_US};
 
@@ -31,7 +31,8 @@ const LINE_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct CountsWanted {
+#[schemars(rename = "CountsWanted")]
+pub(super) struct CountsParams {
     by: String,
     since: Option<String>,
     step: Option<String>,
@@ -43,10 +44,10 @@ pub(super) struct CountsWanted {
 }
 
 pub(super) async fn counts(
-    State(plane): State<Arc<Plane>>,
-    Queried(asked): Queried<CountsWanted>,
-) -> Result<Response, AdminRefusal> {
-    let since = respond::ago(&plane, asked.since.as_deref().unwrap_or("1h"))?.0;
+    State(context): State<Arc<AdminContext>>,
+    QueryParams(asked): QueryParams<CountsParams>,
+) -> Result<Response, AdminApiError> {
+    let since = respond::ago(&context, asked.since.as_deref().unwrap_or("1h"))?.0;
     let step = asked.step.as_deref().map(respond::micros).transpose()?;
     if asked
         .by
@@ -54,7 +55,7 @@ pub(super) async fn counts(
         .any(|name| !NAMES.contains(&name))
         || step.is_some_and(|step| step == 0 || step % MINUTE_US != 0)
     {
-        return Err(AdminRefusal::Query {
+        return Err(AdminApiError::Query {
             reason: format!(
                 "`step` must be whole minutes, and `by` one or more of {}",
                 NAMES.join(",")
@@ -62,18 +63,18 @@ pub(super) async fn counts(
         });
     }
     let (size, now) = (
-        plane
+        context
             .replica
             .read(|state| state.head().map_or(0, Head::size)),
-        respond::now(&plane).0,
+        respond::now(&context).0,
     );
     let found = respond::blocking(move || {
         let owners = asked
             .by
             .contains("user")
-            .then(|| plane.replica.read(GrantOwners::of));
+            .then(|| context.replica.read(GrantOwners::of));
         let owners = owners.unwrap_or_default();
-        let counts = plane.console.counts.lock();
+        let counts = context.console.counts.lock();
         let (rows, total) = grouped((&counts, &owners), &asked, since, step);
         CallCounts {
             since: since.max(counts.table.since),
@@ -134,7 +135,7 @@ impl GrantOwners {
 /// Returns the rows, and the total number of calls, including those of truncated rows.
 fn grouped(
     (counts, owners): (&Counts, &GrantOwners),
-    asked: &CountsWanted,
+    asked: &CountsParams,
     since: u64,
     step: Option<u64>,
 ) -> (Vec<CountRow>, u64) {
@@ -146,10 +147,10 @@ fn grouped(
         &asked.rule,
         &asked.outcome,
     ];
-    let nobody = CountedUser::default();
+    let unknown = CountedUser::default();
     let mut groups = BTreeMap::<_, CallSum>::new();
     for (start, key, sum) in counts.table.rows(since) {
-        let (user, user_id) = owners.get(key).unwrap_or(&nobody);
+        let (user, user_id) = owners.get(key).unwrap_or(&unknown);
         let mut names = [
             &key.grant,
             &key.server,
@@ -203,32 +204,33 @@ fn grouped(
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct LiveWanted {
+#[schemars(rename = "LiveWanted")]
+pub(super) struct LiveParams {
     after: Option<u64>,
 }
 
 pub(super) async fn live(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    Queried(asked): Queried<LiveWanted>,
-) -> Result<Response, AdminRefusal> {
-    let view = Arc::clone(&plane.console.live_views)
+    QueryParams(asked): QueryParams<LiveParams>,
+) -> Result<Response, AdminApiError> {
+    let view = Arc::clone(&context.console.live_views)
         .try_acquire_owned()
-        .map_err(|_| AdminRefusal::ReadersBusy)?;
-    audit::note_reading(&plane, &admin, "live".to_owned()).await;
+        .map_err(|_| AdminApiError::ReadersBusy)?;
+    audit::record_read_access(&context, &admin, "live".to_owned()).await;
     let lines = stream::unfold(
-        (plane, asked.after, true, view),
-        async |(plane, after, is_first, view)| {
-            if !is_first && plane.gate.health.stops_within(LINE_EVERY).await {
+        (context, asked.after, true, view),
+        async |(context, after, is_first, view)| {
+            if !is_first && context.gateway.health.stops_within(LINE_EVERY).await {
                 return None;
             }
-            let counts = Arc::clone(&plane.console.counts);
+            let counts = Arc::clone(&context.console.counts);
             let news = respond::blocking(move || news(&counts.lock(), after))
                 .await
                 .ok()?;
             Some((
                 serde_json::to_string(&news).map(|line| line + "\n"),
-                (plane, Some(news.after), false, view),
+                (context, Some(news.after), false, view),
             ))
         },
     );

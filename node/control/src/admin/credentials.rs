@@ -18,10 +18,10 @@ use tollbook_upstream::tls::{ClientIdentity, TlsFileFault};
 use super::api::{self, CredentialSet, CredentialValue};
 use super::guard::Actor;
 use super::operations::{KeysNeeded, checks, servers};
-use super::problem::{self, AdminRefusal};
-use super::respond::{JsonBody, Queried};
+use super::problem::{self, AdminApiError};
+use super::respond::{JsonBody, QueryParams};
 use super::submit::{self, check_version};
-use super::{Plane, respond};
+use super::{AdminContext, respond};
 use crate::client_certificates::{check_dates, stored_fault};
 use crate::times;
 
@@ -46,53 +46,57 @@ impl OwnerFilter {
     }
 }
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let mut all: Vec<api::Credential> = plane.replica.read(|state| all(state).map(shown).collect());
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let mut all: Vec<api::Credential> = context
+        .replica
+        .read(|state| all(state).map(shown).collect());
     all.sort_by(|one, other| (&one.name, &one.owner).cmp(&(&other.name, &other.owner)));
     respond::object(StatusCode::OK, &all, None)
 }
 
 pub(super) async fn show(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
-    Queried(of): Queried<OwnerFilter>,
-) -> Result<Response, AdminRefusal> {
-    let credential = find(&plane, &name, &of)?;
+    QueryParams(of): QueryParams<OwnerFilter>,
+) -> Result<Response, AdminApiError> {
+    let credential = find(&context, &name, &of)?;
     respond::object(StatusCode::OK, &credential, Some(credential.version))
 }
 
 /// Encrypts a value and commits it. Responds once all reachable members have applied it.
 pub(super) async fn set(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Queried(of): Queried<OwnerFilter>,
+    QueryParams(of): QueryParams<OwnerFilter>,
     JsonBody(new): JsonBody<CredentialValue>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     checks::name("credential", &name)?;
-    plane
+    context
         .replica
         .read(|state| checks::user(state, of.owner.as_deref()))?;
     if of.owner.as_deref() == Some(SHARED) {
-        return Err(AdminRefusal::Owner);
+        return Err(AdminApiError::Owner);
     }
-    check_version(&plane, VAULT)?;
+    check_version(&context, VAULT)?;
     let reference = of.reference(&name);
     let value = SecretValue::parse(new.value.as_bytes(), &reference);
-    let value = value.map_err(AdminRefusal::CredentialValue)?;
-    respond::catch_up(&plane).await?;
+    let value = value.map_err(AdminApiError::CredentialValue)?;
+    respond::catch_up(&context).await?;
     if let SecretValue::Lines(_) = value {
-        check_version(&plane, SEVERAL_LINES)?;
-        if needs_one_line(&plane, &reference) {
-            return Err(AdminRefusal::CredentialValue(SecretError::SeveralLines {
+        check_version(&context, SEVERAL_LINES)?;
+        if needs_one_line(&context, &reference) {
+            return Err(AdminApiError::CredentialValue(SecretError::SeveralLines {
                 reference,
             }));
         }
     }
-    check_certificate(&plane, &reference, &value)?;
-    submit::create_keys(&plane, &admin, KeysNeeded::VAULT).await?;
+    check_certificate(&context, &reference, &value)?;
+    submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;
     for _ in 0..TRIES {
-        let (vault, owner) = (&plane.vault, of.owner.as_deref());
+        let (vault, owner) = (&context.vault, of.owner.as_deref());
         let put = vault.seal(
             &admin.0,
             &name,
@@ -100,10 +104,11 @@ pub(super) async fn set(
             value.as_bytes(),
             vault.version(&name, owner),
         );
-        let put = put.map_err(AdminRefusal::Sealed)?;
+        let put = put.map_err(AdminApiError::Sealed)?;
         let version = put.expected.saturating_add(1);
         let put = Command::Vault(VaultCommand::CredentialPut(put));
-        let result = submit::commit(&plane, &admin, format!("set credential {name}"), &put).await?;
+        let result =
+            submit::commit(&context, &admin, format!("set credential {name}"), &put).await?;
         // The credential or the data key changed concurrently. Encrypt again for the new version.
         if matches!(
             result,
@@ -112,7 +117,7 @@ pub(super) async fn set(
             continue;
         }
         let record = problem::recorded(result)?;
-        let silent = plane.probe.wait_until_applied().await;
+        let silent = context.probe.wait_until_applied().await;
         let set = CredentialSet {
             name,
             owner: of.owner,
@@ -122,7 +127,7 @@ pub(super) async fn set(
         };
         return respond::object(StatusCode::OK, &set, Some(version));
     }
-    Err(AdminRefusal::Conflict { revision: 0 })
+    Err(AdminApiError::Conflict { revision: 0 })
 }
 
 /// Checks that a value is a certificate with its key, and is valid now.
@@ -133,31 +138,34 @@ fn current_identity(value: &SecretValue, now: Micros) -> Result<(), TlsFileFault
 /// Rejects a command that gives a server or a destination an unusable client certificate. An
 /// unchanged certificate is not checked, so that its expiry does not block other changes.
 pub(super) fn check_assigned_certificate(
-    plane: &Plane,
+    context: &AdminContext,
     command: &Command,
-) -> Result<(), AdminRefusal> {
+) -> Result<(), AdminApiError> {
     if let Command::Export(export) = command
         && let ExportCommand::DestinationPut { name, settings, .. } = &**export
         && let (DestinationKind::Syslog, Some(new)) = (settings.kind, &settings.credential)
-        && plane.replica.read(|state| {
+        && context.replica.read(|state| {
             let old = state.destination(name).map(|old| &old.settings);
             old.is_none_or(|old| old.kind != settings.kind || old.credential != settings.credential)
         })
-        && let Some(fault) =
-            stored_fault(&plane.gate, &format!("stored:{new}"), respond::now(plane))
+        && let Some(fault) = stored_fault(
+            &context.gateway,
+            &format!("stored:{new}"),
+            respond::now(context),
+        )
     {
-        return Err(AdminRefusal::Destination(fault.to_string()));
+        return Err(AdminApiError::Destination(fault.to_string()));
     }
     let fault = servers::put_by(command).and_then(|(put, _)| {
         let new = put.upstream.client_certificate()?;
-        let is_new = plane.replica.read(|state| {
+        let is_new = context.replica.read(|state| {
             let old = state.server(&put.server);
             old.is_none_or(|old| old.upstream.client_certificate() != Some(new))
         });
-        stored_fault(&plane.gate, new, respond::now(plane)).filter(|_| is_new)
+        stored_fault(&context.gateway, new, respond::now(context)).filter(|_| is_new)
     });
     fault.map_or(Ok(()), |fault| {
-        Err(AdminRefusal::ServerInvalid(RouteError::StoredCertificate(
+        Err(AdminApiError::ServerInvalid(RouteError::StoredCertificate(
             fault.into(),
         )))
     })
@@ -165,10 +173,10 @@ pub(super) fn check_assigned_certificate(
 
 /// Rejects a value that would replace a client certificate in use with an unusable one.
 fn check_certificate(
-    plane: &Plane,
+    context: &AdminContext,
     reference: &Reference,
     value: &SecretValue,
-) -> Result<(), AdminRefusal> {
+) -> Result<(), AdminApiError> {
     let uses = |server: &Server| {
         let text = server.upstream.client_certificate();
         text.is_some_and(|text| Reference::parse(text).is_ok_and(|used| used == *reference))
@@ -178,11 +186,11 @@ fn check_certificate(
     };
     let is_used =
         |state: &ClusterState| state.servers().any(uses) || state.destinations().any(presents);
-    if plane.replica.read(is_used)
-        && let Err(fault) = current_identity(value, respond::now(plane))
+    if context.replica.read(is_used)
+        && let Err(fault) = current_identity(value, respond::now(context))
     {
         let error = SecretError::Certificate(reference.name().to_owned(), fault);
-        return Err(AdminRefusal::CredentialValue(error));
+        return Err(AdminApiError::CredentialValue(error));
     }
     Ok(())
 }
@@ -194,8 +202,8 @@ fn is_credential_of(destination: &Destination, reference: &Reference) -> bool {
 
 /// Whether a header, a URL or the SSO client uses this credential. A value of several lines would
 /// replace one that works with one that cannot be sent.
-fn needs_one_line(plane: &Plane, reference: &Reference) -> bool {
-    let upstreams: Vec<_> = plane.replica.read(|state| {
+fn needs_one_line(context: &AdminContext, reference: &Reference) -> bool {
+    let upstreams: Vec<_> = context.replica.read(|state| {
         state
             .servers()
             .map(|server| server.upstream.clone())
@@ -205,9 +213,9 @@ fn needs_one_line(plane: &Plane, reference: &Reference) -> bool {
         .iter()
         .filter_map(|upstream| Route::new(upstream).ok());
     let is_sent = routes.any(|route| {
-        !matches!(route, Route::Program(_)) && route.sent_references().any(|used| used == reference)
+        !matches!(route, Route::Stdio(_)) && route.sent_references().any(|used| used == reference)
     });
-    is_sent || plane.broker.is_client_secret(reference)
+    is_sent || context.broker.is_client_secret(reference)
 }
 
 /// The credentials that users have set. Upstream OAuth tokens are managed by separate commands.
@@ -215,8 +223,12 @@ pub(super) fn all(state: &ClusterState) -> impl Iterator<Item = &Credential> {
     state.credentials().filter(|one| !one.is_internal())
 }
 
-fn find(plane: &Plane, name: &str, of: &OwnerFilter) -> Result<api::Credential, AdminRefusal> {
-    let found = plane.replica.read(|state| {
+fn find(
+    context: &AdminContext,
+    name: &str,
+    of: &OwnerFilter,
+) -> Result<api::Credential, AdminApiError> {
+    let found = context.replica.read(|state| {
         state
             .credential(of.owner.as_deref(), name)
             .filter(|one| !one.is_internal())
@@ -226,32 +238,37 @@ fn find(plane: &Plane, name: &str, of: &OwnerFilter) -> Result<api::Credential, 
 }
 
 pub(super) async fn remove(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Queried(of): Queried<OwnerFilter>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let mut credential = find(&plane, &name, &of)?;
-    credential.used_by = used_by(&plane, &of.reference(&name));
+    QueryParams(of): QueryParams<OwnerFilter>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let mut credential = find(&context, &name, &of)?;
+    credential.used_by = used_by(&context, &of.reference(&name));
     let remove = Command::Vault(VaultCommand::CredentialRemove {
         actor: admin.0.clone(),
         name: name.clone(),
         owner: of.owner,
     });
-    let removed =
-        submit::commit(&plane, &admin, format!("remove credential {name}"), &remove).await?;
+    let removed = submit::commit(
+        &context,
+        &admin,
+        format!("remove credential {name}"),
+        &remove,
+    )
+    .await?;
     if matches!(removed, CommandResult::NotFound) {
         return Err(unknown(name));
     }
     problem::recorded(removed)?;
-    plane.probe.wait_until_applied().await;
+    context.probe.wait_until_applied().await;
     respond::object(StatusCode::OK, &credential, None)
 }
 
 /// Names everything that refers to a credential.
-fn used_by(plane: &Plane, reference: &Reference) -> Vec<String> {
-    let (servers, destinations): (Vec<_>, Vec<_>) = plane.replica.read(|state| {
+fn used_by(context: &AdminContext, reference: &Reference) -> Vec<String> {
+    let (servers, destinations): (Vec<_>, Vec<_>) = context.replica.read(|state| {
         let destinations = state
             .destinations()
             .filter(|one| is_credential_of(one, reference));
@@ -263,15 +280,15 @@ fn used_by(plane: &Plane, reference: &Reference) -> Vec<String> {
         .iter()
         .filter(|one| Route::new(&one.upstream).is_ok_and(uses));
     let servers = servers.map(|one| format!("server `{}`", one.name));
-    let is_sso = plane.broker.is_client_secret(reference);
+    let is_sso = context.broker.is_client_secret(reference);
     servers
         .chain(destinations)
         .chain(is_sso.then(|| "SSO".to_owned()))
         .collect()
 }
 
-fn unknown(name: String) -> AdminRefusal {
-    AdminRefusal::CredentialUnknown { name }
+fn unknown(name: String) -> AdminApiError {
+    AdminApiError::CredentialUnknown { name }
 }
 
 pub(super) fn shown(credential: &Credential) -> api::Credential {

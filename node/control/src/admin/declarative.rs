@@ -22,9 +22,9 @@ use self::plan::{PlanContext, PlannedChanges};
 use super::api::{ConfigurationApplied, PlanRequest};
 use super::guard::Actor;
 use super::operations::checks;
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::{Plane, credentials, respond, sign_in, submit};
+use super::{AdminContext, credentials, respond, sign_in, submit};
 
 /// The size limit of a request that carries a whole configuration.
 const REQUEST_BYTES_MAX: usize = 32 << 20;
@@ -33,13 +33,13 @@ type WantedConfiguration = JsonBody<PlanRequest, REQUEST_BYTES_MAX>;
 
 /// Runs `work` on a copy of the configuration, so that calls do not wait for it.
 pub(super) async fn on_copy<T: Send + 'static>(
-    plane: &Plane,
+    context: &AdminContext,
     work: impl FnOnce(&ClusterState) -> T + Send + 'static,
-) -> Result<T, AdminRefusal> {
+) -> Result<T, AdminApiError> {
     // One at a time, because each copy takes memory.
-    let turn = Arc::clone(&plane.planning).acquire_owned().await;
-    respond::catch_up(plane).await?;
-    let replica = plane.replica.clone();
+    let turn = Arc::clone(&context.planning).acquire_owned().await;
+    respond::catch_up(context).await?;
+    let replica = context.replica.clone();
     let on_copy = move || {
         let _turn = turn;
         work(&replica.read(ClusterState::without_calls))
@@ -47,39 +47,41 @@ pub(super) async fn on_copy<T: Send + 'static>(
     respond::blocking(on_copy).await
 }
 
-pub(super) async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let now = respond::now(&plane);
-    let exported = on_copy(&plane, move |state| export::configuration(state, now));
+pub(super) async fn show(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let now = respond::now(&context);
+    let exported = on_copy(&context, move |state| export::configuration(state, now));
     respond::object(StatusCode::OK, &exported.await?, None)
 }
 
 pub(super) async fn plan(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(request): WantedConfiguration,
-) -> Result<Response, AdminRefusal> {
-    let planned = planned(&plane, &admin, request).await?;
+) -> Result<Response, AdminApiError> {
+    let planned = planned(&context, &admin, request).await?;
     respond::object(StatusCode::OK, &planned.plan, None)
 }
 
 pub(super) async fn apply(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(request): WantedConfiguration,
-) -> Result<Response, AdminRefusal> {
-    submit::check_version(&plane, CHANGE_SETS)?;
+) -> Result<Response, AdminApiError> {
+    submit::check_version(&context, CHANGE_SETS)?;
     let (reviewed, source) = (request.plan.clone(), request.source.clone());
     if let Some(source) = &source {
-        checks::reason(source).map_err(|_| AdminRefusal::Source)?;
+        checks::reason(source).map_err(|_| AdminApiError::Source)?;
     }
-    let mut planned = planned(&plane, &admin, request).await?;
+    let mut planned = planned(&context, &admin, request).await?;
     if reviewed.is_some_and(|id| !id.eq_ignore_ascii_case(&planned.plan.id)) {
-        return Err(AdminRefusal::PlanOutdated);
+        return Err(AdminApiError::PlanOutdated);
     }
     let request = if planned.commands.is_empty() {
         None
     } else {
-        commit(&plane, &admin, &mut planned, source).await?
+        commit(&context, &admin, &mut planned, source).await?
     };
     let status = request
         .as_ref()
@@ -93,36 +95,39 @@ pub(super) async fn apply(
 }
 
 async fn planned(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     request: PlanRequest,
-) -> Result<PlannedChanges, AdminRefusal> {
-    let context = PlanContext {
+) -> Result<PlannedChanges, AdminApiError> {
+    let plan_context = PlanContext {
         actor: admin.0.clone(),
-        now: respond::now(plane),
-        stdio: plane.gate.servers.mode(),
-        data_url: plane.gate.door.base_url.clone(),
-        sso_url: plane.broker.people.url.clone(),
-        labels: plane.gate.labels_beside("").await,
+        now: respond::now(context),
+        stdio: context.gateway.servers.mode(),
+        data_url: context.gateway.door.base_url.clone(),
+        sso_url: context.broker.sso.url.clone(),
+        labels: context.gateway.labels_of_other_policies("").await,
     };
-    let planned = on_copy(plane, move |state| plan::plan(state, &context, &request)).await??;
+    let planned = on_copy(context, move |state| {
+        plan::plan(state, &plan_context, &request)
+    })
+    .await??;
     for command in &planned.commands {
-        credentials::check_assigned_certificate(plane, command)?;
+        credentials::check_assigned_certificate(context, command)?;
     }
     Ok(planned)
 }
 
 /// Returns the ID of the approval request if the changes must wait.
 async fn commit(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     planned: &mut PlannedChanges,
     source: Option<String>,
-) -> Result<Option<String>, AdminRefusal> {
+) -> Result<Option<String>, AdminApiError> {
     if let Some(rules) = planned.rules.take() {
-        sign_in::check_provider(plane, rules).await?;
+        sign_in::check_provider(context, rules).await?;
     }
-    submit::create_keys(plane, admin, planned.keys).await?;
+    submit::create_keys(context, admin, planned.keys).await?;
     let count = planned.plan.changes.len();
     let mut title = format!("apply {count} change{}", if count == 1 { "" } else { "s" });
     if let Some(source) = &source {
@@ -133,8 +138,8 @@ async fn commit(
         source: source.unwrap_or_default(),
     };
     let set = ChangeSet::new(admin.0.clone(), title, Some(origin), &planned.commands);
-    let proposed = submit::propose(plane, ProposedChange::Set(set), ChangeKind::Change).await;
-    let (result, request) = proposed.map_err(AdminRefusal::of_apply)?;
+    let proposed = submit::propose(context, ProposedChange::Set(set), ChangeKind::Change).await;
+    let (result, request) = proposed.map_err(AdminApiError::of_apply)?;
     if request.is_some() {
         return Ok(request);
     }
@@ -145,9 +150,9 @@ async fn commit(
             | CommandResult::NotFound
             | CommandResult::InUse { .. }
     ) {
-        return Err(AdminRefusal::PlanOutdated);
+        return Err(AdminApiError::PlanOutdated);
     }
     problem::done(result)?;
-    submit::follow_up(plane, &planned.commands).await;
+    submit::follow_up(context, &planned.commands).await;
     Ok(None)
 }

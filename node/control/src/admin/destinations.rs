@@ -14,14 +14,16 @@ use tollbook_state::command::{Command, DestinationKind, DestinationSettings, Exp
 use super::api::{DestinationConfig, DestinationStatus, ObjectName};
 use super::guard::Actor;
 use super::operations::{checks, destinations};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::{Plane, credentials, respond, submit};
+use super::{AdminContext, credentials, respond, submit};
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let mut all = statuses(&plane);
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let mut all = statuses(&context);
     if !all.is_empty() {
-        for report in plane.probe.ask_all().await.into_values() {
+        for report in context.probe.ask_all().await.into_values() {
             for status in &mut all {
                 let error = report.failing_destinations.get(&status.name).cloned();
                 status.error = status.error.take().or(error);
@@ -31,8 +33,8 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
     respond::object(StatusCode::OK, &all, None)
 }
 
-fn statuses(plane: &Plane) -> Vec<DestinationStatus> {
-    plane.replica.read(|state| {
+fn statuses(context: &AdminContext) -> Vec<DestinationStatus> {
+    context.replica.read(|state| {
         let size = state.head().map_or(0, Head::size);
         let all = state.destinations().map(|one| {
             let next = one.settings.kind.is_export().then_some(one.position.next);
@@ -52,39 +54,42 @@ fn statuses(plane: &Plane) -> Vec<DestinationStatus> {
 }
 
 pub(super) async fn put(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     JsonBody(config): JsonBody<DestinationConfig>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let put = plane
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let put = context
         .replica
         .read(|state| destinations::put(state, &admin.0, &name, &config))?;
     if let Some(put) = put {
         if let ExportCommand::DestinationPut { settings, .. } = &put {
-            let usable = check_usable(&plane, settings);
-            usable.map_err(|error| AdminRefusal::Destination(error.to_string()))?;
+            let usable = check_usable(&context, settings);
+            usable.map_err(|error| AdminApiError::Destination(error.to_string()))?;
         }
         let put = Command::from(put);
-        credentials::check_assigned_certificate(&plane, &put)?;
+        credentials::check_assigned_certificate(&context, &put)?;
         let title = format!("set destination {name}");
-        problem::done(submit::commit(&plane, &admin, title, &put).await?)?;
+        problem::done(submit::commit(&context, &admin, title, &put).await?)?;
     }
-    let status = statuses(&plane).into_iter().find(|one| one.name == name);
+    let status = statuses(&context).into_iter().find(|one| one.name == name);
     respond::object(StatusCode::OK, &status.ok_or_else(|| unknown(name))?, None)
 }
 
 /// Detects configuration errors now, which would otherwise show only as failed deliveries.
-fn check_usable(plane: &Plane, settings: &DestinationSettings) -> Result<(), DeliveryError> {
-    let has_folder = plane.identity.config.monitoring.export_dir.is_some();
+fn check_usable(
+    context: &AdminContext,
+    settings: &DestinationSettings,
+) -> Result<(), DeliveryError> {
+    let has_folder = context.identity.config.monitoring.export_dir.is_some();
     if settings.kind == DestinationKind::File && !has_folder {
         let advice = "set `dir` under `[export]` on each node, and restart them";
         return Err(DeliveryError::new(format!(
             "this node has no folder for exports; {advice}"
         )));
     }
-    let credential = plane.senders.credential(settings)?;
+    let credential = context.senders.credential(settings)?;
     let credential = credential.as_ref().map_or(&[][..], |it| it.as_bytes());
     if settings.kind == DestinationKind::Webhook {
         signing_key(credential)?;
@@ -97,17 +102,17 @@ fn check_usable(plane: &Plane, settings: &DestinationSettings) -> Result<(), Del
 }
 
 pub(super) async fn remove(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    find(&plane, &name).await?;
+) -> Result<Response, AdminApiError> {
+    find(&context, &name).await?;
     let command = Command::from(ExportCommand::DestinationRemove {
         actor: admin.0.clone(),
         name: name.clone(),
     });
     let result = submit::commit(
-        &plane,
+        &context,
         &admin,
         format!("remove destination {name}"),
         &command,
@@ -117,29 +122,29 @@ pub(super) async fn remove(
 }
 
 pub(super) async fn test(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let settings = find(&plane, &name).await?;
+) -> Result<Response, AdminApiError> {
+    let settings = find(&context, &name).await?;
     if !settings.kind.is_webhook() {
         let advice = "only a webhook can be tested; see `tollbook destination list` for the others";
-        return Err(AdminRefusal::DestinationTest(DeliveryError::new(advice)));
+        return Err(AdminApiError::DestinationTest(DeliveryError::new(advice)));
     }
-    let notification = Notification::test(plane.identity.clock.wall(), &admin.0);
-    let sent = plane.senders.notify(&settings, &notification).await;
-    sent.map_err(AdminRefusal::DestinationTest)?;
+    let notification = Notification::test(context.identity.clock.wall(), &admin.0);
+    let sent = context.senders.notify(&settings, &notification).await;
+    sent.map_err(AdminApiError::DestinationTest)?;
     respond::object(StatusCode::OK, &ObjectName { name }, None)
 }
 
-async fn find(plane: &Plane, name: &str) -> Result<DestinationSettings, AdminRefusal> {
-    respond::catch_up(plane).await?;
-    let found = plane
+async fn find(context: &AdminContext, name: &str) -> Result<DestinationSettings, AdminApiError> {
+    respond::catch_up(context).await?;
+    let found = context
         .replica
         .read(|state| Some(state.destination(name)?.settings.clone()));
     found.ok_or_else(|| unknown(checks::shortened(name)))
 }
 
-const fn unknown(name: String) -> AdminRefusal {
-    AdminRefusal::DestinationUnknown(name)
+const fn unknown(name: String) -> AdminApiError {
+    AdminApiError::DestinationUnknown(name)
 }

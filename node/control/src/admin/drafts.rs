@@ -14,18 +14,18 @@ use tollbook_audit::hex;
 use super::api::{DraftChecked, PolicyText};
 use super::guard::Actor;
 use super::operations::policies::findings;
-use super::problem::AdminRefusal;
-use super::respond::Queried;
-use super::{Plane, evidence, policies, respond};
+use super::problem::AdminApiError;
+use super::respond::QueryParams;
+use super::{AdminContext, evidence, policies, respond};
 use crate::background;
 use crate::payload::Decryptor;
-use crate::replay::RehearsalJob;
+use crate::replay::ReplayJob;
 
 pub(super) async fn revision(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path((name, revision)): Path<(String, String)>,
-) -> Result<Response, AdminRefusal> {
-    let found = plane.replica.read(|state| {
+) -> Result<Response, AdminApiError> {
+    let found = context.replica.read(|state| {
         let (policy, revision) = (state.policy(&name)?, revision.parse().ok()?);
         let (digest, text) = if policy.revision == revision {
             (policy.digest, &*policy.text)
@@ -46,22 +46,22 @@ pub(super) async fn revision(
     });
     respond::object(
         StatusCode::OK,
-        &found.ok_or(AdminRefusal::RevisionUnknown)?,
+        &found.ok_or(AdminApiError::RevisionUnknown)?,
         None,
     )
 }
 
 pub(super) async fn check(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     request: Request,
-) -> Result<Response, AdminRefusal> {
-    let (put, policy) = policies::read(&plane, &admin, &name, request).await?;
-    let (differences, kind) = policies::compare(&plane, &put).await?;
-    let waits = plane
+) -> Result<Response, AdminApiError> {
+    let (put, policy) = policies::read(&context, &admin, &name, request).await?;
+    let (differences, kind) = policies::compare(&context, &put).await?;
+    let waits = context
         .replica
-        .read(|state| state.needs_second_person(&name, kind));
+        .read(|state| state.needs_two_person_approval(&name, kind));
     respond::object(
         StatusCode::OK,
         &DraftChecked {
@@ -75,28 +75,29 @@ pub(super) async fn check(
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct RehearsalWanted {
+#[schemars(rename = "RehearsalWanted")]
+pub(super) struct ReplayParams {
     since: Option<String>,
 }
 
-pub(super) async fn rehearse(
-    State(plane): State<Arc<Plane>>,
+pub(super) async fn run_replay(
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Queried(asked): Queried<RehearsalWanted>,
+    QueryParams(asked): QueryParams<ReplayParams>,
     request: Request,
-) -> Result<Response, AdminRefusal> {
-    let (put, draft) = policies::read(&plane, &admin, &name, request).await?;
-    let since = respond::ago(&plane, asked.since.as_deref().unwrap_or("7d"))?;
-    if !plane.book.cluster.reach().borrow().whole {
-        return Err(AdminRefusal::BookPartial);
+) -> Result<Response, AdminApiError> {
+    let (put, draft) = policies::read(&context, &admin, &name, request).await?;
+    let since = respond::ago(&context, asked.since.as_deref().unwrap_or("7d"))?;
+    if !context.audit_log.cluster.reach().borrow().whole {
+        return Err(AdminApiError::AuditLogPartial);
     }
-    let turn = Arc::clone(&plane.console.rehearsals)
+    let turn = Arc::clone(&context.console.replays)
         .try_acquire_owned()
-        .map_err(|_| AdminRefusal::RehearsalBusy)?;
+        .map_err(|_| AdminApiError::ReplayBusy)?;
     // Decisions reveal information about arguments, so record the access before the replay starts.
     evidence::told(
-        &plane,
+        &context,
         &admin,
         "rehearse",
         format!(
@@ -106,15 +107,15 @@ pub(super) async fn rehearse(
         ),
     )
     .await?;
-    if plane.replica.read(|state| state.policy(&name).is_none()) {
-        return Err(AdminRefusal::PolicyUnknown { name });
+    if context.replica.read(|state| state.policy(&name).is_none()) {
+        return Err(AdminApiError::PolicyUnknown { name });
     }
-    let abandoned = plane.gate.health.stopping.child_token();
+    let abandoned = context.gateway.health.stopping.child_token();
     let _until_answered = abandoned.clone().drop_guard();
-    let job = RehearsalJob {
-        book: Arc::clone(&plane.book),
-        kept: Arc::clone(&plane.console.arguments),
-        decryptor: Decryptor::live(Arc::clone(&plane.vault)),
+    let job = ReplayJob {
+        audit_log: Arc::clone(&context.audit_log),
+        kept: Arc::clone(&context.console.arguments),
+        decryptor: Decryptor::live(Arc::clone(&context.vault)),
         runtime: tokio::runtime::Handle::current(),
         abandoned,
     };

@@ -10,7 +10,9 @@ use uuid::Uuid;
 use tollbook_audit::commitment::Openings;
 use tollbook_audit::{Micros, hex};
 use tollbook_gate::commitments::day_of;
-use tollbook_state::command::{CallId, Command, EVIDENCE, ExportCommand, GrantId, LASTING};
+use tollbook_state::command::{
+    CallId, Command, EVIDENCE, ExportCommand, GARBAGE_COLLECTION, GrantId,
+};
 use tollbook_state::{CommandResult, State as ClusterState};
 use tollbook_upstream::vault::VaultError;
 
@@ -18,33 +20,33 @@ use super::api::{CommitmentOpening, Erased, Erasure, OpeningOf, Prunable, Prunin
 use super::guard::Actor;
 use super::operations::retention::check_prunable;
 use super::operations::{checks, erasure, grants};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::{Plane, respond, submit};
+use super::{AdminContext, respond, submit};
 use crate::audit_log::retention;
 use crate::payload::{Decryptor, NotDecrypted};
 
 /// Returns the key of one commitment of one call. The disclosure is recorded first.
 pub(super) async fn open(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(OpeningOf { grant, call, path }): JsonBody<OpeningOf>,
-) -> Result<Response, AdminRefusal> {
-    let id = Uuid::try_parse(&call).map_err(|_| AdminRefusal::CallUnknown)?;
+) -> Result<Response, AdminApiError> {
+    let id = Uuid::try_parse(&call).map_err(|_| AdminApiError::CallUnknown)?;
     let (call, day) = (id.to_string(), day_of(&CallId(id.into_bytes())));
-    respond::catch_up(&plane).await?;
-    let grant = plane.replica.read(|state| meant(state, &grant, day))?;
-    let decryptor = Decryptor::live(Arc::clone(&plane.vault));
+    respond::catch_up(&context).await?;
+    let grant = context.replica.read(|state| meant(state, &grant, day))?;
+    let decryptor = Decryptor::live(Arc::clone(&context.vault));
     let key = match respond::blocking(move || decryptor.day_key(grant, day)).await? {
         Ok(key) => key,
-        Err(NotDecrypted::Erased) => return Err(AdminRefusal::CallUnknown),
-        Err(_) => return Err(AdminRefusal::Sealed(VaultError::Closed)),
+        Err(NotDecrypted::Erased) => return Err(AdminApiError::CallUnknown),
+        Err(_) => return Err(AdminApiError::Sealed(VaultError::Closed)),
     };
     let query = format!("call={call}&path={path}");
-    told(&plane, &admin, "disclose", query).await?;
+    told(&context, &admin, "disclose", query).await?;
     // The day key may have been erased while the disclosure was being recorded.
-    let stored = plane.replica.read(|state| state.day_key(&grant, day));
-    stored.ok_or(AdminRefusal::CallUnknown)?;
+    let stored = context.replica.read(|state| state.day_key(&grant, day));
+    stored.ok_or(AdminApiError::CallUnknown)?;
     let opening = hex(&Openings::new(&key.0, &call).of(&path));
     respond::object(StatusCode::OK, &CommitmentOpening { opening }, None)
 }
@@ -57,7 +59,7 @@ fn forgotten(state: &ClusterState, text: &str, day: u32) -> Option<GrantId> {
     is_left.then_some(id)
 }
 
-fn meant(state: &ClusterState, text: &str, day: u32) -> Result<GrantId, AdminRefusal> {
+fn meant(state: &ClusterState, text: &str, day: u32) -> Result<GrantId, AdminApiError> {
     match forgotten(state, text, day) {
         Some(id) => Ok(id),
         None => grants::find(state, text).map(|grant| grant.id),
@@ -67,20 +69,20 @@ fn meant(state: &ClusterState, text: &str, day: u32) -> Result<GrantId, AdminRef
 /// Deletes day keys. Their commitments can then no longer be verified, nor their payloads
 /// decrypted.
 pub(super) async fn erase(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(asked): JsonBody<Erasure>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let now = respond::now(&plane);
-    let plan = plane
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let now = respond::now(&context);
+    let plan = context
         .replica
         .read(|state| erasure::plan(state, &admin.0, &asked, now))?;
     let title = format!("erase {}", plan.subject);
-    submit::unless_approval_is_needed(&plane, &admin, title, &plan.commands).await?;
+    submit::unless_approval_is_needed(&context, &admin, title, &plan.commands).await?;
     let mut records = Vec::new();
     for erase in &plan.commands {
-        let result = plane.replica.commit(erase).await?;
+        let result = context.replica.commit(erase).await?;
         if let CommandResult::Recorded { first, count } = result {
             records.extend(first..first + count);
         } else if result != CommandResult::NotFound {
@@ -89,7 +91,7 @@ pub(super) async fn erase(
     }
     // Another administrator erased the keys concurrently.
     if records.is_empty() {
-        return Err(AdminRefusal::NothingToErase(plan.subject));
+        return Err(AdminApiError::NothingToErase(plan.subject));
     }
     let erased = Erased {
         grant: asked.grant.unwrap_or_default(),
@@ -102,33 +104,33 @@ pub(super) async fn erase(
 
 /// Prunes old records. Each node deletes them once a checkpoint covers the pruning record.
 pub(super) async fn prune(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(asked): JsonBody<Pruning>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     asked
         .skip_exports
         .as_deref()
         .map_or(Ok(()), checks::reason)?;
-    respond::catch_up(&plane).await?;
-    let found = retention::prunable(&plane.book, Micros(asked.before_us), u64::MAX).await;
+    respond::catch_up(&context).await?;
+    let found = retention::prunable(&context.audit_log, Micros(asked.before_us), u64::MAX).await;
     let (pruned, since) = found.map_err(|error| {
         tracing::error!(%error, "cannot read the audit log's segments or tiles");
-        AdminRefusal::Log
+        AdminApiError::Log
     })?;
     let first_kept = pruned.before;
-    let (version, has_exports) = plane.replica.read(|state| {
+    let (version, has_exports) = context.replica.read(|state| {
         if first_kept <= state.pruned().map_or(0, |pruned| pruned.before) {
-            return Err(AdminRefusal::NothingToPrune);
+            return Err(AdminApiError::NothingToPrune);
         }
         check_prunable(state, (first_kept, since), asked.skip_exports.is_some())?;
         Ok((state.version(), state.slowest_export().is_some()))
     })?;
     let mut record = None;
     if asked.sure {
-        retention::archive(&plane.book, first_kept)
+        retention::archive(&context.audit_log, first_kept)
             .await
-            .map_err(AdminRefusal::Archive)?;
+            .map_err(AdminApiError::Archive)?;
         let actor = admin.0.clone();
         let prune = match asked.skip_exports.filter(|_| has_exports) {
             Some(reason) => Command::from(ExportCommand::PruneUnexported {
@@ -137,17 +139,18 @@ pub(super) async fn prune(
                 since,
                 reason,
             }),
-            None if version >= LASTING => Command::PruneBefore {
+            None if version >= GARBAGE_COLLECTION => Command::PruneBefore {
                 actor,
                 pruned,
                 since,
             },
             None => Command::Prune { actor, pruned },
         };
-        let done = submit::commit(&plane, &admin, "prune the audit log".to_owned(), &prune).await?;
+        let done =
+            submit::commit(&context, &admin, "prune the audit log".to_owned(), &prune).await?;
         // Another administrator pruned these records concurrently.
         if matches!(done, CommandResult::NotFound) {
-            return Err(AdminRefusal::NothingToPrune);
+            return Err(AdminApiError::NothingToPrune);
         }
         record = Some(problem::recorded(done)?);
     }
@@ -156,12 +159,12 @@ pub(super) async fn prune(
 
 /// Records an access in the audit log. If this fails, the caller must not disclose anything.
 pub(super) async fn told(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     action: &str,
     query: String,
-) -> Result<(), AdminRefusal> {
-    if plane.replica.read(|state| state.version() < EVIDENCE) {
+) -> Result<(), AdminApiError> {
+    if context.replica.read(|state| state.version() < EVIDENCE) {
         return Ok(());
     }
     let access = Command::Access {
@@ -169,6 +172,6 @@ pub(super) async fn told(
         action: action.to_owned(),
         query,
     };
-    let noted = plane.replica.commit(&access).await?;
+    let noted = context.replica.commit(&access).await?;
     problem::recorded(noted).map(drop)
 }

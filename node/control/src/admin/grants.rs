@@ -24,9 +24,9 @@ use super::named_change::NamedChange;
 use super::operations::grant_servers::{PartPlan, PartTerms};
 use super::operations::grants::{self, GrantTerms, find, unknown, unrevoked, with_token};
 use super::operations::{checks, policies, servers};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::{Plane, respond, submit};
+use super::{AdminContext, respond, submit};
 use crate::config::read_duration;
 use crate::times;
 
@@ -35,11 +35,13 @@ const TOKEN_OVERLAP_DEFAULT: Duration = Duration::from_secs(3600);
 /// The maximum overlap that the state machine accepts.
 const OVERLAP_US_MAX: u64 = tollbook_state::limits::TOKEN_OVERLAP_US;
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let mut grants = plane.replica.read(|state| {
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let mut grants = context.replica.read(|state| {
         state
             .grants()
-            .map(|grant| shown(&plane, state, grant))
+            .map(|grant| shown(&context, state, grant))
             .collect::<Vec<_>>()
     });
     grants.sort_by(|one, other| (&one.name, &one.created).cmp(&(&other.name, &other.created)));
@@ -47,28 +49,29 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
 }
 
 pub(super) async fn show(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let found = |state: &ClusterState| find(state, &name).map(|grant| shown(&plane, state, grant));
-    let grant = plane.replica.read(found)?;
+) -> Result<Response, AdminApiError> {
+    let found =
+        |state: &ClusterState| find(state, &name).map(|grant| shown(&context, state, grant));
+    let grant = context.replica.read(found)?;
     respond::object(StatusCode::OK, &grant, Some(grant.revision))
 }
 
 pub(super) async fn create(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(new): JsonBody<GrantNew>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     checks::name("grant", &new.name)?;
     if new.collect {
-        let url = plane.broker.people.url.as_ref();
-        url.ok_or(AdminRefusal::PeopleOff)?;
-        submit::check_version(&plane, CONSOLE)?;
+        let url = context.broker.sso.url.as_ref();
+        url.ok_or(AdminApiError::SsoOff)?;
+        submit::check_version(&context, CONSOLE)?;
     }
-    respond::catch_up(&plane).await?;
-    let now = respond::now(&plane);
-    let (server, server_name) = plane.replica.read(|state| check_new(state, &new))?;
+    respond::catch_up(&context).await?;
+    let now = respond::now(&context);
+    let (server, server_name) = context.replica.read(|state| check_new(state, &new))?;
     let expires = checks::expires(new.expires.as_deref(), now)?;
     let terms = GrantTerms {
         name: &new.name,
@@ -77,12 +80,12 @@ pub(super) async fn create(
         owner: new.owner.as_deref(),
         expires,
     };
-    let (put, token) = plane
+    let (put, token) = context
         .replica
         .read(|state| grants::create(state, &admin.0, &terms))?;
     let link = new.collect.then(|| grants::link(GrantId(token.id()), now));
     let (ticket, link) = link
-        .map(|(ticket, path)| (ticket, plane.broker.url(&path)))
+        .map(|(ticket, path)| (ticket, context.broker.url(&path)))
         .unzip();
     let more =
         |state: &ClusterState| more_servers(state, &admin.0, (GrantId(token.id()), server), &new);
@@ -90,17 +93,17 @@ pub(super) async fn create(
     let bind = |state: &ClusterState| {
         grants::bind(state, &admin.0, GrantId(token.id()), new.binding.as_ref())
     };
-    commands.extend(plane.replica.read(bind)?);
-    commands.extend(plane.replica.read(more)?.into_iter().chain(ticket));
+    commands.extend(context.replica.read(bind)?);
+    commands.extend(context.replica.read(more)?.into_iter().chain(ticket));
     let (title, secret) = (
         format!("create grant {}", new.name),
         (!new.collect).then(|| token.expose()),
     );
-    let waits = submit::unless_approval_is_needed(&plane, &admin, title.clone(), &commands).await;
+    let waits = submit::unless_approval_is_needed(&context, &admin, title.clone(), &commands).await;
     waits.map_err(|refusal| refusal.with_secrets(secret, link.as_deref()))?;
     // If the client disconnects here, the grant exists but its token is lost.
-    commit_new(&plane, &admin, (title, &commands), &new).await?;
-    plane.probe.wait_until_applied().await;
+    commit_new(&context, &admin, (title, &commands), &new).await?;
+    context.probe.wait_until_applied().await;
     let made = GrantMade {
         id: token.id_text().to_owned(),
         name: new.name,
@@ -110,24 +113,24 @@ pub(super) async fn create(
         expires: Some(times::time(expires)),
         token: secret.unwrap_or_default().to_owned(),
         link,
-        endpoint: respond::endpoint(&plane, server),
-        address: respond::endpoint(&plane, ServerId::ALL),
+        endpoint: respond::endpoint(&context, server),
+        address: respond::endpoint(&context, ServerId::ALL),
     };
     respond::made(&format!("grants/{}", made.id), &made, 1)
 }
 
 /// Commits a new grant. It never exists without its binding, or with only some of its servers.
 async fn commit_new(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     (title, commands): (String, &[Command]),
     new: &GrantNew,
-) -> Result<(), AdminRefusal> {
+) -> Result<(), AdminApiError> {
     let checked = |result| {
         // The name was taken through another node between the check and the commit.
         if let CommandResult::LabelTaken { .. } = result {
             let name = new.name.clone();
-            return Err(AdminRefusal::GrantNameTaken { name });
+            return Err(AdminApiError::GrantNameTaken { name });
         } else if result == CommandResult::NotFound {
             return Err(servers::unknown(new.server.clone()));
         }
@@ -135,22 +138,22 @@ async fn commit_new(
     };
     if new.more_servers.is_empty() && new.binding.is_none() {
         for command in commands {
-            checked(plane.replica.commit(command).await?)?;
+            checked(context.replica.commit(command).await?)?;
         }
         return Ok(());
     }
     let set = ProposedChange::Set(ChangeSet::new(admin.0.clone(), title, None, commands));
-    match submit::propose(plane, set, ChangeKind::Change).await? {
+    match submit::propose(context, set, ChangeKind::Change).await? {
         (result, None) => checked(result),
         // Two-person approval was turned on in between.
-        (_, Some(_)) => Err(AdminRefusal::Conflict { revision: 0 }),
+        (_, Some(_)) => Err(AdminApiError::Conflict { revision: 0 }),
     }
 }
 
 fn part_terms<'a>(
     state: &'a ClusterState,
     new: &'a GrantServerNew,
-) -> Result<PartTerms<'a>, AdminRefusal> {
+) -> Result<PartTerms<'a>, AdminApiError> {
     let (server, policy) = (servers::find(state, &new.server)?, new.policy.as_deref());
     policy.map_or(Ok(()), |policy| policies::check_exists(state, policy))?;
     Ok(PartTerms {
@@ -166,7 +169,7 @@ fn more_servers(
     actor: &str,
     (grant, server): (GrantId, ServerId),
     new: &GrantNew,
-) -> Result<Vec<Command>, AdminRefusal> {
+) -> Result<Vec<Command>, AdminApiError> {
     let name = &servers::find(state, &new.server)?.name;
     let first = PartTerms {
         server,
@@ -183,7 +186,7 @@ fn more_servers(
 pub(super) async fn add_server(
     change: NamedChange,
     JsonBody(new): JsonBody<GrantServerNew>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let verb = format!("add server {} to grant", checks::shortened(&new.server));
     change_servers(change, &verb, |state, plan| {
         plan.add(state, &part_terms(state, &new)?)
@@ -193,11 +196,11 @@ pub(super) async fn add_server(
 
 /// Removes a server from a grant. The grant's tokens stay valid.
 pub(super) async fn remove_server(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path((name, server)): Path<(String, String)>,
-) -> Result<Response, AdminRefusal> {
-    let change = NamedChange::unconditional(plane, admin, name);
+) -> Result<Response, AdminApiError> {
+    let change = NamedChange::unconditional(context, admin, name);
     let remove = |state: &ClusterState, plan: &mut PartPlan<'_>| {
         plan.remove(state, servers::find(state, &server)?.id)
     };
@@ -207,23 +210,23 @@ pub(super) async fn remove_server(
 async fn change_servers(
     change: NamedChange,
     verb: &str,
-    make: impl FnOnce(&ClusterState, &mut PartPlan<'_>) -> Result<Command, AdminRefusal>,
-) -> Result<Response, AdminRefusal> {
+    make: impl FnOnce(&ClusterState, &mut PartPlan<'_>) -> Result<Command, AdminApiError>,
+) -> Result<Response, AdminApiError> {
     let (grant, _) = change.target(with_token).await?;
-    let (plane, actor) = (&change.plane, &change.actor.0);
-    let command = plane
+    let (context, actor) = (&change.context, &change.actor.0);
+    let command = context
         .replica
         .read(|state| make(state, &mut PartPlan::of(state, actor, &grant)))?;
     change.commit(verb, &command, unknown, None).await?;
-    plane.probe.wait_until_applied().await;
-    let revision = plane
+    context.probe.wait_until_applied().await;
+    let revision = context
         .replica
         .read(|state| state.grant(&grant.id).map_or(0, |it| it.revision));
     changed(change, &grant.id, revision)
 }
 
 /// Revokes a grant permanently. Safe to repeat.
-pub(super) async fn revoke(change: NamedChange) -> Result<Response, AdminRefusal> {
+pub(super) async fn revoke(change: NamedChange) -> Result<Response, AdminApiError> {
     let target =
         change.target(|state, name| find(state, name).map(|grant| (grant.id, grant.revision)));
     let (grant, held_to) = target.await?;
@@ -242,14 +245,14 @@ pub(super) async fn revoke(change: NamedChange) -> Result<Response, AdminRefusal
 pub(super) async fn extend(
     change: NamedChange,
     JsonBody(time): JsonBody<GrantTime>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let (grant, held_to) = change.target(with_token).await?;
-    let expires = checks::expires(time.expires.as_deref(), respond::now(&change.plane))?;
+    let expires = checks::expires(time.expires.as_deref(), respond::now(&change.context))?;
     let put = grants::update(&change.actor.0, &grant, |put| put.expires = Some(expires));
     let revision = change
         .commit("extend grant", &put, unknown, held_to)
         .await?;
-    change.plane.probe.wait_until_applied().await;
+    change.context.probe.wait_until_applied().await;
     changed(change, &grant.id, revision)
 }
 
@@ -257,12 +260,12 @@ pub(super) async fn extend(
 pub(super) async fn set(
     change: NamedChange,
     JsonBody(GrantChange { policy }): JsonBody<GrantChange>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let target = change.target(|state, name| {
         let grant = unrevoked(state, name)?;
         if grant.0.server == ServerId::ALL {
             let advice = "each of them has its own policy; choose one with `--server`";
-            return Err(AdminRefusal::GrantServers(advice.to_owned()));
+            return Err(AdminApiError::GrantServers(advice.to_owned()));
         }
         policies::check_exists(state, &policy).and(Ok(grant))
     });
@@ -271,7 +274,7 @@ pub(super) async fn set(
     let revision = change
         .commit("change grant", &put, unknown, held_to)
         .await?;
-    change.plane.probe.wait_until_applied().await;
+    change.context.probe.wait_until_applied().await;
     changed(change, &grant.id, revision)
 }
 
@@ -279,10 +282,10 @@ pub(super) async fn set(
 pub(super) async fn bind(
     change: NamedChange,
     JsonBody(wanted): JsonBody<GrantBinding>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let (grant, held_to) = change.target(with_token).await?;
     let bind = |state: &ClusterState| grants::bind(state, &change.actor.0, grant.id, Some(&wanted));
-    let revision = match change.plane.replica.read(bind)? {
+    let revision = match change.context.replica.read(bind)? {
         Some(command) => {
             change
                 .commit("change the binding of grant", &command, unknown, held_to)
@@ -290,7 +293,7 @@ pub(super) async fn bind(
         }
         None => grant.revision,
     };
-    change.plane.probe.wait_until_applied().await;
+    change.context.probe.wait_until_applied().await;
     changed(change, &grant.id, revision)
 }
 
@@ -298,16 +301,16 @@ pub(super) async fn bind(
 pub(super) async fn rotate(
     change: NamedChange,
     JsonBody(turn): JsonBody<GrantTurn>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let overlap = overlap(turn.overlap.as_deref())?;
     let (grant, held_to) = change.target(with_token).await?;
-    let plane = &change.plane;
+    let context = &change.context;
     let token =
-        Token::generate_for(TokenClass::Grant, grant.id.0).map_err(|_| AdminRefusal::Random)?;
+        Token::generate_for(TokenClass::Grant, grant.id.0).map_err(|_| AdminApiError::Random)?;
     // The state machine measures its limit from the replicated time, which may lag this clock.
-    let log_time = plane.replica.read(ClusterState::now);
+    let log_time = context.replica.read(ClusterState::now);
     let latest = log_time.0.saturating_add(OVERLAP_US_MAX);
-    let overlap_until = Micros(respond::now(plane).0.saturating_add(overlap).min(latest));
+    let overlap_until = Micros(respond::now(context).0.saturating_add(overlap).min(latest));
     // Pass the revision, so that one of two concurrent rotations conflicts, instead of returning a
     // token that has already been replaced.
     let rotate = Command::GrantRotate(GrantRotate {
@@ -322,24 +325,24 @@ pub(super) async fn rotate(
         .commit("rotate grant", &rotate, unknown, held_to)
         .await;
     let revision = revision.map_err(|refusal| refusal.with_secrets(Some(token.expose()), None))?;
-    plane.probe.wait_until_applied().await;
+    context.probe.wait_until_applied().await;
     let rotated = GrantRotated {
         id: token.id_text().to_owned(),
         name: grant.label,
         token: token.expose().to_owned(),
         former_until: (overlap > 0).then(|| times::time(overlap_until)),
         expires: grant.expires.map(times::time),
-        endpoint: respond::endpoint(plane, grant.server),
+        endpoint: respond::endpoint(context, grant.server),
         revision,
     };
     respond::object(StatusCode::OK, &rotated, Some(revision))
 }
 
 /// Responds with the grant after a change.
-fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response, AdminRefusal> {
-    let plane = &change.plane;
-    let shown = |state: &ClusterState| state.grant(id).map(|grant| shown(plane, state, grant));
-    let grant = plane
+fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response, AdminApiError> {
+    let context = &change.context;
+    let shown = |state: &ClusterState| state.grant(id).map(|grant| shown(context, state, grant));
+    let grant = context
         .replica
         .read(shown)
         .ok_or_else(|| unknown(change.name))?;
@@ -347,25 +350,25 @@ fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response,
 }
 
 /// Parses how long the previous token stays valid, in microseconds.
-pub(super) fn overlap(text: Option<&str>) -> Result<u64, AdminRefusal> {
+pub(super) fn overlap(text: Option<&str>) -> Result<u64, AdminApiError> {
     let time = match text {
         Some(text) => read_duration(text),
         None => Some(TOKEN_OVERLAP_DEFAULT),
     };
     let micros = time.and_then(|time| u64::try_from(time.as_micros()).ok());
     let micros = micros.filter(|micros| *micros <= OVERLAP_US_MAX);
-    micros.ok_or_else(|| AdminRefusal::Overlap {
+    micros.ok_or_else(|| AdminApiError::Overlap {
         found: text.unwrap_or_default().chars().take(64).collect(),
     })
 }
 
 /// Validates a new grant, and returns the ID and the name of its server.
-fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String), AdminRefusal> {
+fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String), AdminApiError> {
     checks::user(state, new.owner.as_deref())?;
     let server = servers::find(state, &new.server)?;
     if state.grant_by_label(&new.name).is_some() {
         let name = new.name.clone();
-        return Err(AdminRefusal::GrantNameTaken { name });
+        return Err(AdminApiError::GrantNameTaken { name });
     }
     if let Some(policy) = &new.policy {
         policies::check_exists(state, policy)?;
@@ -373,8 +376,8 @@ fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String),
     Ok((server.id, server.name.clone()))
 }
 
-pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant) -> api::Grant {
-    let now = plane.replica.now().max(state.now());
+pub(super) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant) -> api::Grant {
+    let now = context.replica.now().max(state.now());
     let id = Uuid::from_bytes(grant.server.0).to_string();
     let server = if grant.server == ServerId::ALL {
         String::new()
@@ -401,7 +404,7 @@ pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant) -> api::
         policy: grant.policy.clone(),
         owner: grant.owner.clone(),
         expires: grant.expires.map(times::time),
-        endpoint: respond::endpoint(plane, grant.server),
+        endpoint: respond::endpoint(context, grant.server),
         server_id: server,
         status,
         created: times::time(grant.created),
@@ -411,17 +414,22 @@ pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant) -> api::
             .filter(|former| now < former.until)
             .map(|former| times::time(former.until)),
         revision: grant.revision,
-        address: respond::endpoint(plane, ServerId::ALL),
+        address: respond::endpoint(context, ServerId::ALL),
         servers: parts
-            .map(|(prefix, part)| shown_server(plane, state, &prefix, part))
+            .map(|(prefix, part)| shown_server(context, state, &prefix, part))
             .collect(),
         parent: parent.map(|parent| parent.label.clone()),
         binding: state.binding(&state.token_holder(grant).id).map(Into::into),
     }
 }
 
-fn shown_server(plane: &Plane, state: &ClusterState, prefix: &str, part: &Grant) -> GrantServer {
-    let status = list_status(&plane.gate, state, part);
+fn shown_server(
+    context: &AdminContext,
+    state: &ClusterState,
+    prefix: &str,
+    part: &Grant,
+) -> GrantServer {
+    let status = list_status(&context.gateway, state, part);
     GrantServer {
         prefix: prefix.to_owned(),
         server: state

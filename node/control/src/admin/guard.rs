@@ -17,12 +17,14 @@ use http::header::{
 use http::{HeaderMap, Method};
 
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_state::command::{Permission, Staff, StaffRole, Ticket, TicketHolder, TokenHash};
-use tollbook_state::{NotDecided, State as ClusterState};
+use tollbook_state::command::{
+    Permission, RoleAssignment, StaffRole, Ticket, TicketHolder, TokenHash,
+};
+use tollbook_state::{ApprovalFailure, State as ClusterState};
 
-use super::problem::AdminRefusal;
-use super::sessions::{self, Bearer};
-use super::{Plane, respond, sso_roles};
+use super::problem::AdminApiError;
+use super::sessions::{self, AdminCredential};
+use super::{AdminContext, respond, sso_roles};
 
 /// The console sets this header on background requests, which do not keep a session alive.
 const IN_BACKGROUND: &str = "tollbook-background";
@@ -37,15 +39,15 @@ pub(super) struct Actor(pub(super) String);
 
 /// Middleware that requires an admin token or session with this permission, and adds the caller's
 /// identity to the request.
-pub(super) async fn admins_only(
-    State((plane, needed)): State<(Arc<Plane>, Permission)>,
+pub(super) async fn require_admin_auth(
+    State((context, needed)): State<(Arc<AdminContext>, Permission)>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let identified = identify(&plane, request.method(), request.headers());
+    let identified = identify(&context, request.method(), request.headers());
     let admitted = async {
         let (bearer, session) = identified?;
-        Ok::<_, AdminRefusal>((authorize(&plane, &bearer, needed).await?, bearer, session))
+        Ok::<_, AdminApiError>((authorize(&context, &bearer, needed).await?, bearer, session))
     };
     let mut response = match admitted.await {
         Ok(((admin, staff), bearer, session)) => {
@@ -53,7 +55,7 @@ pub(super) async fn admins_only(
             request.extensions_mut().insert(staff);
             request.extensions_mut().insert(bearer.clone());
             let response = as_problem(next.run(request).await);
-            response.map(|body| while_allowed(plane, bearer, session, body))
+            response.map(|body| while_allowed(context, bearer, session, body))
         }
         Err(refused) => {
             let source = request
@@ -75,7 +77,7 @@ fn as_problem(response: Response) -> Response {
     let kind = response.headers().get(CONTENT_TYPE);
     let is_plain = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/plain"));
     if is_plain && response.status().is_client_error() {
-        AdminRefusal::PathUnknown.into_response()
+        AdminApiError::PathUnknown.into_response()
     } else {
         response
     }
@@ -95,19 +97,19 @@ pub(super) fn cookie_name(headers: &HeaderMap) -> String {
 
 /// Returns the token behind a request, and the session if the request uses one instead of a token.
 fn identify(
-    plane: &Plane,
+    context: &AdminContext,
     method: &Method,
     headers: &HeaderMap,
-) -> Result<(Bearer, Option<TokenHash>), AdminRefusal> {
-    check_names(plane, headers)?;
+) -> Result<(AdminCredential, Option<TokenHash>), AdminApiError> {
+    check_names(context, headers)?;
     let session = sessions::of_cookie(headers, &cookie_name(headers))
         .filter(|_| !headers.contains_key(AUTHORIZATION));
     let Some(session) = session else {
-        return Ok((bearer_of(plane, &presented(headers)?)?, None));
+        return Ok((bearer_of(context, &presented(headers)?)?, None));
     };
-    check_own_page(method, headers)?;
+    check_same_origin(method, headers)?;
     Ok((
-        plane
+        context
             .console
             .sessions
             .find(session, !headers.contains_key(IN_BACKGROUND))?,
@@ -115,23 +117,29 @@ fn identify(
     ))
 }
 
-pub(super) fn bearer_of(plane: &Plane, token: &Token) -> Result<Bearer, AdminRefusal> {
-    if plane.admins.knows(token) {
-        return Ok(Bearer::Directory(token.id_text().to_owned()));
+pub(super) fn bearer_of(
+    context: &AdminContext,
+    token: &Token,
+) -> Result<AdminCredential, AdminApiError> {
+    if context.admins.knows(token) {
+        return Ok(AdminCredential::Directory(token.id_text().to_owned()));
     }
     // Look the token up locally, so that unauthenticated requests never cause a query to the
     // leader.
     let hash = token.hash();
     let known = |state: &ClusterState| match state.ticket(&hash) {
         Some(ticket) => {
-            matches!(ticket.holder, TicketHolder::Role(..)).then_some(Bearer::Login(hash))
+            matches!(ticket.holder, TicketHolder::Role(..)).then_some(AdminCredential::Login(hash))
         }
         None => state
             .staff()
             .find(|staff| staff.token == hash)
-            .map(|staff| Bearer::Person(staff.person.clone(), hash)),
+            .map(|staff| AdminCredential::User(staff.user.clone(), hash)),
     };
-    plane.replica.read(known).ok_or(AdminRefusal::TokenUnknown)
+    context
+        .replica
+        .read(known)
+        .ok_or(AdminApiError::TokenUnknown)
 }
 
 fn has_own_origin(headers: &HeaderMap) -> bool {
@@ -142,29 +150,32 @@ fn has_own_origin(headers: &HeaderMap) -> bool {
 }
 
 /// Accepts a cookie only from our own origin. `SameSite` does not exclude other ports of this host.
-pub(super) fn check_own_page(method: &Method, headers: &HeaderMap) -> Result<(), AdminRefusal> {
+pub(super) fn check_same_origin(method: &Method, headers: &HeaderMap) -> Result<(), AdminApiError> {
     let is_near = headers
         .get("sec-fetch-site")
         .is_none_or(|site| site == "same-origin" || site == "none");
     let needs_origin = !method.is_safe() || headers.contains_key(ORIGIN);
     (is_near && (!needs_origin || has_own_origin(headers)))
         .then_some(())
-        .ok_or(AdminRefusal::OriginForbidden)
+        .ok_or(AdminApiError::OriginForbidden)
 }
 
 /// Checks `Host` and `Origin`. A web page in the operator's browser can reach a loopback listener
 /// under a name of its choice (DNS rebinding). It has no token, but is rejected before that check.
-pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), AdminRefusal> {
+pub(super) fn check_names(
+    context: &AdminContext,
+    headers: &HeaderMap,
+) -> Result<(), AdminApiError> {
     let host = once(headers, &HOST)
         .and_then(Result::ok)
-        .ok_or(AdminRefusal::HostUnknown)?;
+        .ok_or(AdminApiError::HostUnknown)?;
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         Some(_) | None => host,
     };
     let name = name.trim_matches(['[', ']']).to_ascii_lowercase();
-    let names = plane.gate.door.names();
-    let own = plane
+    let names = context.gateway.door.names();
+    let own = context
         .identity
         .config
         .listen
@@ -174,136 +185,141 @@ pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Admi
     // Prometheus connects to a pod's IP address. DNS rebinding cannot affect an address.
     let is_by_address = name.parse::<IpAddr>().is_ok() && headers.contains_key(AUTHORIZATION);
     if !is_by_address && !names.knows_name(&name) && !own.eq_ignore_ascii_case(&name) {
-        return Err(AdminRefusal::HostUnknown);
+        return Err(AdminApiError::HostUnknown);
     }
     match once(headers, &ORIGIN) {
         None => Ok(()),
         Some(_) if has_own_origin(headers) => Ok(()),
         Some(Ok(origin)) if names.origins.iter().any(|ours| ours == origin) => Ok(()),
-        Some(_) => Err(AdminRefusal::OriginForbidden),
+        Some(_) => Err(AdminApiError::OriginForbidden),
     }
 }
 
-fn presented(headers: &HeaderMap) -> Result<Token, AdminRefusal> {
-    let value = once(headers, &AUTHORIZATION).ok_or(AdminRefusal::TokenMissing)?;
-    let value = value.map_err(|_repeated| AdminRefusal::TokenMissing)?;
-    let (scheme, token) = value.split_once(' ').ok_or(AdminRefusal::TokenMissing)?;
+fn presented(headers: &HeaderMap) -> Result<Token, AdminApiError> {
+    let value = once(headers, &AUTHORIZATION).ok_or(AdminApiError::TokenMissing)?;
+    let value = value.map_err(|_repeated| AdminApiError::TokenMissing)?;
+    let (scheme, token) = value.split_once(' ').ok_or(AdminApiError::TokenMissing)?;
     if !scheme.eq_ignore_ascii_case("bearer") {
-        return Err(AdminRefusal::TokenMissing);
+        return Err(AdminApiError::TokenMissing);
     }
     // A grant token is rejected here, before any lookup.
-    Token::parse_as(TokenClass::Admin, token).map_err(AdminRefusal::TokenWrong)
+    Token::parse_as(TokenClass::Admin, token).map_err(AdminApiError::TokenWrong)
 }
 
 /// Checks the permission and returns the caller. A node's `admin.token` has the administrator role,
 /// but is not a user.
 pub(super) async fn authorize(
-    plane: &Plane,
-    bearer: &Bearer,
+    context: &AdminContext,
+    bearer: &AdminCredential,
     needed: Permission,
-) -> Result<(Actor, Option<Staff>), AdminRefusal> {
-    if let Bearer::Directory(id) = bearer {
-        let actor = Actor(plane.replica.read(|state| state.token_actor(id)));
-        return require(plane, None, needed).map(|()| (actor, None));
+) -> Result<(Actor, Option<RoleAssignment>), AdminApiError> {
+    if let AdminCredential::Directory(id) = bearer {
+        let actor = Actor(context.replica.read(|state| state.token_actor(id)));
+        return require(context, None, needed).map(|()| (actor, None));
     }
     // Catch up, because the role may just have been removed through another node. Metrics are
     // needed most without a quorum, so they do not depend on one.
     if matches!(needed, Permission::Monitor | Permission::Identify) {
-        drop(tokio::time::timeout(MONITOR_WAIT, respond::catch_up(plane)).await);
+        drop(tokio::time::timeout(MONITOR_WAIT, respond::catch_up(context)).await);
     } else {
-        respond::catch_up(plane).await?;
+        respond::catch_up(context).await?;
     }
-    let mut staff = holder(plane, bearer)?;
-    if matches!(bearer, Bearer::Login(_))
-        || plane.replica.read(|state| state.is_sso_role(&staff.person))
+    let mut staff = holder(context, bearer)?;
+    if matches!(bearer, AdminCredential::Login(_))
+        || context.replica.read(|state| state.is_sso_role(&staff.user))
     {
-        Box::pin(sso_roles::confirm(plane, &staff)).await?;
-        staff = holder(plane, bearer)?;
+        Box::pin(sso_roles::confirm(context, &staff)).await?;
+        staff = holder(context, bearer)?;
     }
-    require(plane, Some(&staff), needed)?;
-    Ok((Actor(staff.person.clone()), Some(staff)))
+    require(context, Some(&staff), needed)?;
+    Ok((Actor(staff.user.clone()), Some(staff)))
 }
 
 /// The admin API's only permission check. `staff` is `None` for a node's `admin.token`.
 pub(super) fn require(
-    plane: &Plane,
-    staff: Option<&Staff>,
+    context: &AdminContext,
+    staff: Option<&RoleAssignment>,
     needed: Permission,
-) -> Result<(), AdminRefusal> {
+) -> Result<(), AdminApiError> {
     let role = staff.map_or(StaffRole::Administrator, |staff| staff.role);
     let has = role.name();
-    let is_limited = |staff: &Staff| {
-        plane
+    let is_limited = |staff: &RoleAssignment| {
+        context
             .replica
-            .read(|state| !state.role_servers(&staff.person).is_empty())
+            .read(|state| !state.role_servers(&staff.user).is_empty())
     };
     if needed == Permission::Approve && staff.is_some_and(is_limited) {
-        Err(AdminRefusal::NotDecided(NotDecided::Limited))
-    } else if role.may(needed) || (plane.is_dev && role == StaffRole::Administrator) {
+        Err(AdminApiError::NotDecided(ApprovalFailure::Limited))
+    } else if role.may(needed) || (context.is_dev && role == StaffRole::Administrator) {
         Ok(())
     } else if needed == Permission::ReadPayloads {
-        Err(AdminRefusal::NoAuditor { has })
+        Err(AdminApiError::NoAuditor { has })
     } else {
         let needed = needed.least_role().name();
-        Err(AdminRefusal::Role { needed, has })
+        Err(AdminApiError::Role { needed, has })
     }
 }
 
 /// Finds the caller's unexpired role. Only hashes are compared, so timing reveals nothing about a
 /// token.
-fn holder(plane: &Plane, bearer: &Bearer) -> Result<Staff, AdminRefusal> {
-    let now = respond::now(plane);
+fn holder(
+    context: &AdminContext,
+    bearer: &AdminCredential,
+) -> Result<RoleAssignment, AdminApiError> {
+    let now = respond::now(context);
     let (user, token) = match bearer {
-        Bearer::Directory(_) => return Err(AdminRefusal::RoleOver),
-        Bearer::Person(user, token) => (user.clone(), *token),
-        Bearer::Login(hash) => match plane.replica.read(|state| state.ticket(hash).cloned()) {
-            Some(Ticket {
-                holder: TicketHolder::Role(user, token),
-                until,
-                is_used: false,
-                ..
-            }) if now < until => (user, token),
-            Some(_) | None => return Err(AdminRefusal::LoginOver),
-        },
+        AdminCredential::Directory(_) => return Err(AdminApiError::RoleOver),
+        AdminCredential::User(user, token) => (user.clone(), *token),
+        AdminCredential::Login(hash) => {
+            match context.replica.read(|state| state.ticket(hash).cloned()) {
+                Some(Ticket {
+                    holder: TicketHolder::Role(user, token),
+                    until,
+                    is_used: false,
+                    ..
+                }) if now < until => (user, token),
+                Some(_) | None => return Err(AdminApiError::LoginOver),
+            }
+        }
     };
-    let is_theirs = |staff: &&Staff| (staff.token, &staff.person) == (token, &user);
-    let staff = plane
+    let is_theirs = |staff: &&RoleAssignment| (staff.token, &staff.user) == (token, &user);
+    let staff = context
         .replica
         .read(|state| state.staff().find(is_theirs).cloned());
-    let staff = staff.ok_or(AdminRefusal::RoleOver)?;
+    let staff = staff.ok_or(AdminApiError::RoleOver)?;
     (now < staff.expires)
         .then_some(staff)
-        .ok_or(AdminRefusal::TokenExpired)
+        .ok_or(AdminApiError::TokenExpired)
 }
 
 /// Aborts a streamed response when its reader's role or session ends.
 fn while_allowed(
-    plane: Arc<Plane>,
-    bearer: Bearer,
+    context: Arc<AdminContext>,
+    bearer: AdminCredential,
     session: Option<TokenHash>,
     body: Body,
 ) -> Body {
-    let role = Some(bearer).filter(|bearer| !matches!(bearer, Bearer::Directory(_)));
+    let role = Some(bearer).filter(|bearer| !matches!(bearer, AdminCredential::Directory(_)));
     if body.size_hint().exact().is_some() || (role.is_none() && session.is_none()) {
         return body;
     }
     Body::from_stream(stream::try_unfold(
-        ((plane, role), body.into_data_stream()),
-        move |((plane, role), mut pieces)| async move {
+        ((context, role), body.into_data_stream()),
+        move |((context, role), mut pieces)| async move {
             loop {
                 let next = tokio::time::timeout(STREAM_CHECK_EVERY, pieces.try_next()).await;
                 if let Some(bearer) = &role {
-                    holder(&plane, bearer).map_err(axum::Error::new)?;
+                    holder(&context, bearer).map_err(axum::Error::new)?;
                 }
                 if let Some(session) = session {
-                    plane
+                    context
                         .console
                         .sessions
                         .find(session, false)
                         .map_err(axum::Error::new)?;
                 }
                 if let Ok(piece) = next {
-                    return piece.map(|piece| piece.zip(Some(((plane, role), pieces))));
+                    return piece.map(|piece| piece.zip(Some(((context, role), pieces))));
                 }
             }
         },

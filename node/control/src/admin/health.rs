@@ -9,8 +9,8 @@ use http::{HeaderMap, StatusCode};
 
 use tollbook_export::metrics::to_prometheus_text;
 
-use super::problem::AdminRefusal;
-use super::{Plane, api, respond};
+use super::problem::AdminApiError;
+use super::{AdminContext, api, respond};
 use crate::{monitoring, times};
 
 const PLAIN: &str = "text/plain; charset=utf-8";
@@ -23,8 +23,10 @@ pub(super) async fn alive() -> Response {
 }
 
 /// Readiness: whether the node should receive calls, and if not, why.
-pub(super) async fn ready(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let reasons = plane.gate.health.unready();
+pub(super) async fn ready(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let reasons = context.gateway.health.unready();
     let ready = reasons.is_empty();
     let status = if ready {
         StatusCode::OK
@@ -35,10 +37,10 @@ pub(super) async fn ready(State(plane): State<Arc<Plane>>) -> Result<Response, A
 }
 
 pub(crate) async fn metrics(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     headers: HeaderMap,
-) -> Result<Response, AdminRefusal> {
-    let text = respond::blocking(move || monitoring::metrics::text(&plane.senders)).await?;
+) -> Result<Response, AdminApiError> {
+    let text = respond::blocking(move || monitoring::metrics::text(&context.senders)).await?;
     let accepts = |kind: &str| {
         let mut values = headers.get_all(ACCEPT).iter().flat_map(|it| it.to_str());
         values.any(|value| value.to_ascii_lowercase().contains(kind))
@@ -50,15 +52,17 @@ pub(crate) async fn metrics(
     Ok(respond::text(StatusCode::OK, METRICS, text))
 }
 
-pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let not_ready = plane
-        .gate
+pub(super) async fn status(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let not_ready = context
+        .gateway
         .health
         .unready()
         .into_iter()
         .map(str::to_owned)
         .collect();
-    let status = plane.replica.read(|state| {
+    let status = context.replica.read(|state| {
         let applied = state.applied();
         api::HealthReport {
             origin: state.genesis().map(|genesis| genesis.origin.clone()),
@@ -71,7 +75,7 @@ pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, 
             policies: state.policies().count(),
             grants: state.grants().count(),
             open_calls: state.open_count(),
-            signed: *plane.book.signed.borrow(),
+            signed: *context.audit_log.signed.borrow(),
             not_ready,
         }
     });

@@ -5,20 +5,20 @@ use tollbook_evidence::calls::CallLog;
 use tollbook_state::State;
 use tollbook_state::command::{GrantId, USER_IDS, User};
 
-use super::problem::AdminRefusal;
-use super::{Plane, respond};
+use super::problem::AdminApiError;
+use super::{AdminContext, respond};
 
 /// Opens the part of the audit log that this node has.
-pub(super) async fn open(plane: &Plane) -> Result<CallLog, AdminRefusal> {
-    let dir = &plane.identity.dir;
+pub(super) async fn open(context: &AdminContext) -> Result<CallLog, AdminApiError> {
+    let dir = &context.identity.dir;
     let (folder, cache) = (dir.log(), dir.call_summaries());
     let log = respond::blocking(move || CallLog::open(&folder, Some(cache))).await?;
     let mut log = log.map_err(respond::unreadable)?;
-    let reach = *plane.book.cluster.reach().borrow();
+    let reach = *context.audit_log.cluster.reach().borrow();
     if !reach.whole {
         log = log.starting_at(reach.from);
     }
-    if plane.gate.health.unready().contains(&"disk_full") {
+    if context.gateway.health.unready().contains(&"disk_full") {
         log = log.without_storing();
     }
     Ok(log)
@@ -26,22 +26,22 @@ pub(super) async fn open(plane: &Plane) -> Result<CallLog, AdminRefusal> {
 
 /// The user whom a filter names, if it is set. An unknown user has no grants.
 pub(super) async fn select_user(
-    plane: &Plane,
+    context: &AdminContext,
     name: Option<&str>,
-) -> Result<Option<SelectedUser>, AdminRefusal> {
+) -> Result<Option<SelectedUser>, AdminApiError> {
     let Some(name) = name else { return Ok(None) };
-    let stored = plane.replica.read(|state| {
+    let stored = context.replica.read(|state| {
         let is_complete = state.version() >= USER_IDS && !state.user_import_is_due();
         is_complete.then(|| stored_user(state, name))
     });
     let selected = if let Some(stored) = stored {
         stored
     } else {
-        let mut log = open(plane).await?;
+        let mut log = open(context).await?;
         let users = respond::blocking(move || log.users(&mut |_| Ok(()))).await?;
         users.map_err(respond::unreadable)?.select(name)
     };
-    let selected = selected.map_err(|error| AdminRefusal::Query {
+    let selected = selected.map_err(|error| AdminApiError::Query {
         reason: error.to_string(),
     })?;
     Ok(Some(selected.unwrap_or_default()))

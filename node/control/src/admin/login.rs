@@ -12,57 +12,57 @@ use super::api::{LoginCode, RoleHolder};
 use super::console::{self, challenge, ticket_holder, use_ticket};
 use super::guard::{self, Actor};
 use super::operations::roles;
-use super::problem::AdminRefusal;
+use super::problem::AdminApiError;
 use super::respond::JsonBody;
-use super::sessions::Bearer;
-use super::{Plane, evidence, respond, role_assignments, sso_roles, submit};
+use super::sessions::AdminCredential;
+use super::{AdminContext, evidence, respond, role_assignments, sso_roles, submit};
 use crate::tickets::TicketPurpose;
 use crate::times;
 
 /// Exchanges the code of a completed sign-in for a token.
 pub(super) async fn begin(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     headers: HeaderMap,
     JsonBody(asked): JsonBody<LoginCode>,
-) -> Result<Response, AdminRefusal> {
-    guard::check_names(&plane, &headers)?;
-    submit::check_version(&plane, CHANGE_SETS)?;
+) -> Result<Response, AdminApiError> {
+    guard::check_names(&context, &headers)?;
+    submit::check_version(&context, CHANGE_SETS)?;
     let code = TicketPurpose::Login(&challenge(&asked.verifier)).hash(asked.code.trim());
-    let TicketHolder::Person(user) = ticket_holder(&plane, code)? else {
-        return Err(AdminRefusal::LinkUnknown);
+    let TicketHolder::User(user) = ticket_holder(&context, code)? else {
+        return Err(AdminApiError::LinkUnknown);
     };
-    let (staff, until) = sso_roles::begin(&plane, &user).await?;
-    if until <= respond::now(&plane) {
-        return Err(AdminRefusal::TokenExpired);
+    let (staff, until) = sso_roles::begin(&context, &user).await?;
+    if until <= respond::now(&context) {
+        return Err(AdminApiError::TokenExpired);
     }
     let token = roles::new_token()?;
     let ticket = Ticket {
         hash: token.hash(),
-        holder: TicketHolder::Role(staff.person.clone(), staff.token),
+        holder: TicketHolder::Role(staff.user.clone(), staff.token),
         until,
         is_used: false,
     };
-    use_ticket(&plane, code, Some(ticket)).await?;
+    use_ticket(&context, code, Some(ticket)).await?;
     let query = format!("token={}", token.id_text());
-    evidence::told(&plane, &Actor(staff.person.clone()), "login", query).await?;
-    plane.probe.wait_until_applied().await;
+    evidence::told(&context, &Actor(staff.user.clone()), "login", query).await?;
+    context.probe.wait_until_applied().await;
     let shown = |state: &_| role_assignments::shown(state, &staff);
     let holder = RoleHolder {
         expires: times::time(until),
         token: Some(token.expose().to_owned()),
-        ..plane.replica.read(shown)
+        ..context.replica.read(shown)
     };
     respond::object(StatusCode::OK, &holder, None)
 }
 
 /// Invalidates the token that the request came with.
 pub(super) async fn end(
-    State(plane): State<Arc<Plane>>,
-    Extension(bearer): Extension<Bearer>,
-) -> Result<Response, AdminRefusal> {
-    let Bearer::Login(ticket) = bearer else {
-        return Err(AdminRefusal::NoLoginToken);
+    State(context): State<Arc<AdminContext>>,
+    Extension(bearer): Extension<AdminCredential>,
+) -> Result<Response, AdminApiError> {
+    let AdminCredential::Login(ticket) = bearer else {
+        return Err(AdminApiError::NoLoginToken);
     };
-    use_ticket(&plane, ticket, None).await?;
-    console::ways(State(plane)).await
+    use_ticket(&context, ticket, None).await?;
+    console::ways(State(context)).await
 }

@@ -9,22 +9,23 @@ use http::StatusCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::problem::AdminRefusal;
-use super::respond::Queried;
-use super::{Plane, respond};
+use super::problem::AdminApiError;
+use super::respond::QueryParams;
+use super::{AdminContext, respond};
 
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ManagedWanted {
+#[schemars(rename = "ManagedWanted")]
+pub(super) struct ManagedParams {
     /// The beginning of `KIND/NAME`, such as `server/`.
     prefix: String,
 }
 
 pub(super) async fn list(
-    State(plane): State<Arc<Plane>>,
-    Queried(asked): Queried<ManagedWanted>,
-) -> Result<Response, AdminRefusal> {
-    let found: BTreeMap<String, String> = plane.replica.read(|state| {
+    State(context): State<Arc<AdminContext>>,
+    QueryParams(asked): QueryParams<ManagedParams>,
+) -> Result<Response, AdminApiError> {
+    let found: BTreeMap<String, String> = context.replica.read(|state| {
         let wanted = state
             .managed()
             .filter(|(object, _)| object.starts_with(&asked.prefix));

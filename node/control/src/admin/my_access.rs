@@ -22,15 +22,17 @@ use super::api::{CredentialValue, GrantTurn, OwnGrant, SessionNew};
 use super::console::{self, ticket_holder, use_ticket};
 use super::guard::{self, Actor};
 use super::named_change::NamedChange;
-use super::problem::AdminRefusal;
-use super::respond::{JsonBody, Queried};
-use super::{Plane, client_config, credentials, grants, respond, sessions, static_files, usage};
+use super::problem::AdminApiError;
+use super::respond::{JsonBody, QueryParams};
+use super::{
+    AdminContext, client_config, credentials, grants, respond, sessions, static_files, usage,
+};
 use crate::tickets::TicketPurpose;
 
 const COOKIE: &str = "__Host-my-access";
 const SESSION_FOR: Duration = Duration::from_mins(30);
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
+pub(super) fn routes() -> Router<Arc<AdminContext>> {
     static_files::routes()
         .route("/me", get(async || Redirect::to("me/")))
         .route("/me/", get(static_files::own_access))
@@ -42,25 +44,25 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
 }
 
 /// The caller, identified by the session cookie.
-struct Visitor {
+struct MyAccessCaller {
     holder: TicketHolder,
     session: TokenHash,
 }
 
-impl FromRequestParts<Arc<Plane>> for Visitor {
-    type Rejection = AdminRefusal;
+impl FromRequestParts<Arc<AdminContext>> for MyAccessCaller {
+    type Rejection = AdminApiError;
 
     async fn from_request_parts(
         parts: &mut Parts,
-        plane: &Arc<Plane>,
-    ) -> Result<Self, AdminRefusal> {
-        check_page(plane, &parts.method, &parts.headers)?;
+        context: &Arc<AdminContext>,
+    ) -> Result<Self, AdminApiError> {
+        check_page(context, &parts.method, &parts.headers)?;
         let session =
-            sessions::of_cookie(&parts.headers, COOKIE).ok_or(AdminRefusal::SessionOver)?;
-        let find = || ticket_holder(plane, session).map_err(|_| AdminRefusal::SessionOver);
+            sessions::of_cookie(&parts.headers, COOKIE).ok_or(AdminApiError::SessionOver)?;
+        let find = || ticket_holder(context, session).map_err(|_| AdminApiError::SessionOver);
         // Check locally first, so that unauthenticated requests never cause a query to the leader.
         find()?;
-        respond::catch_up(plane).await?;
+        respond::catch_up(context).await?;
         Ok(Self {
             holder: find()?,
             session,
@@ -70,16 +72,20 @@ impl FromRequestParts<Arc<Plane>> for Visitor {
 
 /// Checks `Origin` against the configured URL. Behind a proxy, or over HTTP/2, `Host` may not match
 /// the browser's address.
-fn check_page(plane: &Plane, method: &Method, headers: &HeaderMap) -> Result<(), AdminRefusal> {
+fn check_page(
+    context: &AdminContext,
+    method: &Method,
+    headers: &HeaderMap,
+) -> Result<(), AdminApiError> {
     match headers.get(http::header::ORIGIN) {
-        Some(origin) => (*origin == plane.broker.origin())
+        Some(origin) => (*origin == context.broker.origin())
             .then_some(())
-            .ok_or(AdminRefusal::OriginForbidden),
-        None => guard::check_own_page(method, headers),
+            .ok_or(AdminApiError::OriginForbidden),
+        None => guard::check_same_origin(method, headers),
     }
 }
 
-impl Visitor {
+impl MyAccessCaller {
     fn grants<'s>(&self, state: &'s ClusterState) -> Vec<&'s Grant> {
         let mut own: Vec<_> = match &self.holder {
             TicketHolder::Grant(id) => {
@@ -91,12 +97,10 @@ impl Visitor {
                 state.grant(id).into_iter().chain(parts).collect()
             }
             TicketHolder::Role(..) => Vec::new(),
-            TicketHolder::Person(name)
-                if state.person(name).is_none_or(|person| person.removed) =>
-            {
+            TicketHolder::User(name) if state.sso_user(name).is_none_or(|user| user.removed) => {
                 Vec::new()
             }
-            TicketHolder::Person(name) => state
+            TicketHolder::User(name) => state
                 .grants()
                 .filter(|grant| state.is_owned_by(grant.owner.as_deref(), name))
                 .collect(),
@@ -108,8 +112,12 @@ impl Visitor {
 
     /// Returns one of the caller's grants, and the actor for audit records. A link does not prove
     /// who holds it, so the actor is then the link and not a user.
-    fn grant(&self, plane: &Plane, id: &str) -> Result<(Grant, Extension<Actor>), AdminRefusal> {
-        let found = plane.replica.read(|state| {
+    fn grant(
+        &self,
+        context: &AdminContext,
+        id: &str,
+    ) -> Result<(Grant, Extension<Actor>), AdminApiError> {
+        let found = context.replica.read(|state| {
             self.grants(state)
                 .into_iter()
                 .find(|grant| grant.id.0 == id.as_bytes())
@@ -117,11 +125,11 @@ impl Visitor {
         });
         let actor = match &self.holder {
             TicketHolder::Grant(grant) => link_actor(grant),
-            TicketHolder::Person(name) => name.clone(),
-            TicketHolder::Role(..) => return Err(AdminRefusal::SessionOver),
+            TicketHolder::User(name) => name.clone(),
+            TicketHolder::Role(..) => return Err(AdminApiError::SessionOver),
         };
         Ok((
-            found.ok_or_else(|| AdminRefusal::GrantUnknown {
+            found.ok_or_else(|| AdminApiError::GrantUnknown {
                 name: id.to_owned(),
             })?,
             Extension(Actor(actor)),
@@ -130,11 +138,11 @@ impl Visitor {
 }
 
 async fn begin(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     headers: HeaderMap,
     JsonBody(asked): JsonBody<SessionNew>,
-) -> Result<Response, AdminRefusal> {
-    check_page(&plane, &Method::POST, &headers)?;
+) -> Result<Response, AdminApiError> {
+    check_page(&context, &Method::POST, &headers)?;
     let challenge = asked
         .verifier
         .as_deref()
@@ -142,24 +150,27 @@ async fn begin(
         .unwrap_or_default();
     let code = TicketPurpose::Access(&challenge).hash(&asked.code.unwrap_or_default());
     let (cookie, session) = TicketPurpose::Session.draw(
-        ticket_holder(&plane, code)?,
-        respond::now(&plane),
+        ticket_holder(&context, code)?,
+        respond::now(&context),
         SESSION_FOR,
     );
-    use_ticket(&plane, code, Some(session)).await?;
-    plane.probe.wait_until_applied().await;
+    use_ticket(&context, code, Some(session)).await?;
+    context.probe.wait_until_applied().await;
     Ok(sessions::with_cookie(
-        console::ways(State(plane)).await?,
+        console::ways(State(context)).await?,
         COOKIE,
         &cookie,
         SESSION_FOR,
     ))
 }
 
-async fn end(State(plane): State<Arc<Plane>>, visitor: Visitor) -> Result<Response, AdminRefusal> {
-    use_ticket(&plane, visitor.session, None).await?;
+async fn end(
+    State(context): State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
+) -> Result<Response, AdminApiError> {
+    use_ticket(&context, visitor.session, None).await?;
     Ok(sessions::with_cookie(
-        console::ways(State(plane)).await?,
+        console::ways(State(context)).await?,
         COOKIE,
         "",
         Duration::ZERO,
@@ -167,31 +178,31 @@ async fn end(State(plane): State<Arc<Plane>>, visitor: Visitor) -> Result<Respon
 }
 
 async fn list(
-    State(plane): State<Arc<Plane>>,
-    visitor: Visitor,
+    State(context): State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
     headers: HeaderMap,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let system = client_config::system(&headers);
     let own = respond::blocking(move || {
         let (now, own) = (
-            respond::now(&plane),
-            plane
+            respond::now(&context),
+            context
                 .replica
                 .read(|state| Vec::from_iter(visitor.grants(state).into_iter().cloned())),
         );
-        Vec::from_iter(own.iter().map(|grant| shown(&plane, grant, system, now)))
+        Vec::from_iter(own.iter().map(|grant| shown(&context, grant, system, now)))
     });
     respond::object(StatusCode::OK, &own.await?, None)
 }
 
-fn shown(plane: &Plane, grant: &Grant, system: System, now: Micros) -> OwnGrant {
-    let (usage, keys, policy) = plane.replica.read(|state| {
+fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> OwnGrant {
+    let (usage, keys, policy) = context.replica.read(|state| {
         let keys = key_names(state, grant).into_iter().map(|name| {
             let is_stored = state.credential(grant.owner.as_deref(), &name).is_some();
             (name, is_stored)
         });
         (
-            usage::shown(plane, state, grant, now),
+            usage::shown(context, state, grant, now),
             keys.collect(),
             grant
                 .policy
@@ -241,13 +252,13 @@ fn key_names(state: &ClusterState, grant: &Grant) -> Vec<String> {
 }
 
 async fn token(
-    plane: State<Arc<Plane>>,
-    visitor: Visitor,
+    context: State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
     id: Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let (_, actor) = visitor.grant(&plane, &id)?;
+) -> Result<Response, AdminApiError> {
+    let (_, actor) = visitor.grant(&context, &id)?;
     grants::rotate(
-        NamedChange::unconditional(plane.0, actor.0, id.0),
+        NamedChange::unconditional(context.0, actor.0, id.0),
         JsonBody(GrantTurn {
             overlap: Some("0s".to_owned()),
         }),
@@ -256,32 +267,32 @@ async fn token(
 }
 
 async fn give_back(
-    plane: State<Arc<Plane>>,
-    visitor: Visitor,
+    context: State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
     id: Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let (_, actor) = visitor.grant(&plane, &id)?;
-    grants::revoke(NamedChange::unconditional(plane.0, actor.0, id.0)).await
+) -> Result<Response, AdminApiError> {
+    let (_, actor) = visitor.grant(&context, &id)?;
+    grants::revoke(NamedChange::unconditional(context.0, actor.0, id.0)).await
 }
 
 async fn store_key(
-    plane: State<Arc<Plane>>,
-    visitor: Visitor,
+    context: State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
     Path((id, name)): Path<(String, String)>,
     value: JsonBody<CredentialValue>,
-) -> Result<Response, AdminRefusal> {
-    let (grant, actor) = visitor.grant(&plane, &id)?;
-    if !plane
+) -> Result<Response, AdminApiError> {
+    let (grant, actor) = visitor.grant(&context, &id)?;
+    if !context
         .replica
         .read(|state| key_names(state, &grant).contains(&name))
     {
-        return Err(AdminRefusal::CredentialUnknown { name });
+        return Err(AdminApiError::CredentialUnknown { name });
     }
     credentials::set(
-        plane,
+        context,
         actor,
         Path(name),
-        Queried(credentials::OwnerFilter { owner: grant.owner }),
+        QueryParams(credentials::OwnerFilter { owner: grant.owner }),
         value,
     )
     .await

@@ -11,26 +11,29 @@ use tollbook_state::State;
 use tollbook_state::command::Command;
 
 use super::guard::Actor;
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::{self, IfMatch};
-use super::{Plane, submit};
+use super::{AdminContext, submit};
 
 /// A request to change the object that its path names.
 pub(super) struct NamedChange {
-    pub(super) plane: Arc<Plane>,
+    pub(super) context: Arc<AdminContext>,
     pub(super) actor: Actor,
     pub(super) name: String,
     if_match: IfMatch,
 }
 
-impl FromRequestParts<Arc<Plane>> for NamedChange {
+impl FromRequestParts<Arc<AdminContext>> for NamedChange {
     type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, plane: &Arc<Plane>) -> Result<Self, Response> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        context: &Arc<AdminContext>,
+    ) -> Result<Self, Response> {
         let (Extension(actor), Path(name), if_match) =
-            <(Extension<Actor>, Path<String>, IfMatch)>::from_request_parts(parts, plane).await?;
+            <(Extension<Actor>, Path<String>, IfMatch)>::from_request_parts(parts, context).await?;
         Ok(Self {
-            plane: Arc::clone(plane),
+            context: Arc::clone(context),
             actor,
             name,
             if_match,
@@ -40,9 +43,9 @@ impl FromRequestParts<Arc<Plane>> for NamedChange {
 
 impl NamedChange {
     /// A change without an `If-Match` precondition.
-    pub(super) fn unconditional(plane: Arc<Plane>, actor: Actor, name: String) -> Self {
+    pub(super) fn unconditional(context: Arc<AdminContext>, actor: Actor, name: String) -> Self {
         Self {
-            plane,
+            context,
             actor,
             name,
             if_match: IfMatch::Absent,
@@ -53,10 +56,10 @@ impl NamedChange {
     /// requires, if any. `find` looks up an object and its revision by name.
     pub(super) async fn target<T>(
         &self,
-        find: impl FnOnce(&State, &str) -> Result<(T, u64), AdminRefusal>,
-    ) -> Result<(T, Option<u64>), AdminRefusal> {
-        respond::catch_up(&self.plane).await?;
-        let (object, revision) = self.plane.replica.read(|state| find(state, &self.name))?;
+        find: impl FnOnce(&State, &str) -> Result<(T, u64), AdminApiError>,
+    ) -> Result<(T, Option<u64>), AdminApiError> {
+        respond::catch_up(&self.context).await?;
+        let (object, revision) = self.context.replica.read(|state| find(state, &self.name))?;
         Ok((object, self.if_match.check(revision)?))
     }
 
@@ -66,11 +69,11 @@ impl NamedChange {
         &self,
         verb: &str,
         command: &Command,
-        unknown: fn(String) -> AdminRefusal,
+        unknown: fn(String) -> AdminApiError,
         held_to: Option<u64>,
-    ) -> Result<u64, AdminRefusal> {
+    ) -> Result<u64, AdminApiError> {
         let title = format!("{verb} {}", self.name);
-        let result = submit::commit(&self.plane, &self.actor, title, command).await?;
+        let result = submit::commit(&self.context, &self.actor, title, command).await?;
         let (revision, _) = problem::put(result, &self.name, unknown, held_to)?;
         Ok(revision)
     }

@@ -22,11 +22,11 @@ use super::api::{BrowserAnswer, ConnectBegun, Disconnected};
 use super::guard::Actor;
 use super::operations::KeysNeeded;
 use super::operations::servers::{find, oauth_target};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
 use super::submit::{self, check_version};
-use super::{Plane, respond, servers};
-use crate::oauth::client::{Attempt, IssuerClient, Tokens};
+use super::{AdminContext, respond, servers};
+use crate::oauth::client::{AuthorizationAttempt, IssuerClient, Tokens};
 use crate::oauth::connector::{ConnectOptions, KnownClients, discover};
 use crate::oauth::error::OAuthError;
 use crate::oauth::form::Parameters;
@@ -41,96 +41,97 @@ const ANSWERED_WITHIN: Duration = Duration::from_mins(10);
 const WAITING_MAX: usize = 64;
 
 /// Pending authorizations. They exist only in this node's memory, so each `state` is valid once.
-pub(super) type Connecting = Mutex<VecDeque<Unconnected>>;
+pub(super) type PendingAuthorizations = Mutex<VecDeque<PendingUpstreamAuthorization>>;
 
 #[derive(Debug)]
-pub(super) struct Unconnected {
+pub(super) struct PendingUpstreamAuthorization {
     server: Server,
     client: IssuerClient,
-    attempt: Attempt,
+    attempt: AuthorizationAttempt,
     until: Moment,
 }
 
-async fn server(plane: &Plane, name: &str) -> Result<Server, AdminRefusal> {
-    check_version(plane, OAUTH)?;
-    respond::catch_up(plane).await?;
-    plane.replica.read(|state| find(state, name).cloned())
+async fn server(context: &AdminContext, name: &str) -> Result<Server, AdminApiError> {
+    check_version(context, OAUTH)?;
+    respond::catch_up(context).await?;
+    context.replica.read(|state| find(state, name).cloned())
 }
 
 pub(super) async fn begin(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     JsonBody(mut options): JsonBody<ConnectOptions>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let (server, broker, each_owner) = (
-        server(&plane, &name).await?,
-        &plane.broker,
+        server(&context, &name).await?,
+        &context.broker,
         options.each_owner,
     );
-    let target = oauth_target(Route::new(&server.upstream).map_err(AdminRefusal::ServerInvalid)?)?;
+    let target = oauth_target(Route::new(&server.upstream).map_err(AdminApiError::ServerInvalid)?)?;
     if each_owner {
-        broker.people.url.as_ref().ok_or(AdminRefusal::PeopleOff)?;
+        broker.sso.url.as_ref().ok_or(AdminApiError::SsoOff)?;
         broker.provider()?;
         options.redirect = broker.url("/connected");
     }
     if options.client_credentials {
-        check_version(&plane, OAUTH_OPTIONS)?;
+        check_version(&context, OAUTH_OPTIONS)?;
     }
     if let Some(secret) = &mut options.client_secret {
         let plain = given(
             secret.as_bytes(),
             &Reference::Stored("client-secret".to_owned()),
         );
-        *secret = String::from_utf8_lossy(plain.map_err(AdminRefusal::CredentialValue)?.as_bytes())
-            .into_owned();
+        *secret =
+            String::from_utf8_lossy(plain.map_err(AdminApiError::CredentialValue)?.as_bytes())
+                .into_owned();
     }
     let found = Box::pin(discover(
         &broker.fetcher,
         &target,
         options,
-        known(&plane, server.id),
+        known(&context, server.id),
     ));
     let client = tokio::time::timeout(DISCOVERED_WITHIN, found)
         .await
         .map_err(|_| OAuthError::Late)??;
     // Create the keys before the browser flow starts, so that a failure does not waste the consent.
-    submit::create_keys(&plane, &admin, KeysNeeded::VAULT).await?;
+    submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;
     let begun = if each_owner {
-        store(&plane, &admin, &server, &client, None).await?;
+        store(&context, &admin, &server, &client, None).await?;
         ConnectBegun {
             address: broker.url("/connect/") + &server.name,
             state: None,
         }
     } else if client.settings.client_credentials {
         let tokens = client.own_tokens().await?;
-        store(&plane, &admin, &server, &client, Some(&tokens)).await?;
+        store(&context, &admin, &server, &client, Some(&tokens)).await?;
         ConnectBegun {
             address: String::new(),
             state: None,
         }
     } else {
-        await_browser(&plane, server, client)?
+        await_browser(&context, server, client)?
     };
     respond::object(StatusCode::OK, &begun, None)
 }
 
 fn await_browser(
-    plane: &Plane,
+    context: &AdminContext,
     server: Server,
     client: IssuerClient,
 ) -> Result<ConnectBegun, OAuthError> {
     let (attempt, until) = (
-        Attempt::draw(),
-        plane.identity.clock.moment().after(ANSWERED_WITHIN),
+        AuthorizationAttempt::draw(),
+        context.identity.clock.moment().after(ANSWERED_WITHIN),
     );
     let begun = ConnectBegun {
         address: client.address(&attempt)?,
         state: Some(attempt.state.clone()),
     };
-    let mut waiting = plane.connecting.lock();
+    let mut waiting = context.connecting.lock();
     waiting.truncate(WAITING_MAX - 1);
-    waiting.push_front(Unconnected {
+    waiting.push_front(PendingUpstreamAuthorization {
         server,
         client,
         attempt,
@@ -139,15 +140,15 @@ fn await_browser(
     Ok(begun)
 }
 
-fn known(plane: &Plane, server: ServerId) -> KnownClients {
-    let all: Vec<ServerId> = plane
+fn known(context: &AdminContext, server: ServerId) -> KnownClients {
+    let all: Vec<ServerId> = context
         .replica
         .read(|state| state.connectors().map(|one| one.server).collect());
-    let client = |server: &ServerId| Some(plane.broker.server_client(server).ok()?.0);
+    let client = |server: &ServerId| Some(context.broker.server_client(server).ok()?.0);
     let name = server_tokens(&server);
     KnownClients {
         own: client(&server),
-        has_users: plane.replica.read(|state| {
+        has_users: context.replica.read(|state| {
             let mut all = state.credentials();
             all.any(|one| one.name == name && one.owner.is_some())
         }),
@@ -156,20 +157,20 @@ fn known(plane: &Plane, server: ServerId) -> KnownClients {
 }
 
 pub(super) async fn finish(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     JsonBody(answer): JsonBody<BrowserAnswer>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let (id, now) = (
-        server(&plane, &name).await?.id,
-        plane.identity.clock.moment(),
+        server(&context, &name).await?.id,
+        context.identity.clock.moment(),
     );
     let wrong = |what| OAuthError::Answer { what };
     let answer = Parameters::parse(answer.query.as_bytes())
         .ok_or_else(|| wrong("has a duplicate parameter"))?;
     let found = {
-        let mut waiting = plane.connecting.lock();
+        let mut waiting = context.connecting.lock();
         waiting.retain(|one| now < one.until);
         let at = waiting
             .iter()
@@ -181,19 +182,26 @@ pub(super) async fn finish(
     let tokens = begun.client.redeem(&begun.attempt, &answer).await?;
     let expiry = &mut begun.client.settings.expiry;
     *expiry = tokens.final_expiry().or(*expiry);
-    store(&plane, &admin, &begun.server, &begun.client, Some(&tokens)).await?;
-    servers::show(State(plane), Path(name)).await
+    store(
+        &context,
+        &admin,
+        &begun.server,
+        &begun.client,
+        Some(&tokens),
+    )
+    .await?;
+    servers::show(State(context), Path(name)).await
 }
 
 /// Stores the connection. Without `tokens`, each user connects their own account.
 async fn store(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     server: &Server,
     client: &IssuerClient,
     tokens: Option<&Tokens>,
-) -> Result<(), AdminRefusal> {
-    let (store, settings) = (&plane.broker.store, &client.settings);
+) -> Result<(), AdminApiError> {
+    let (store, settings) = (&context.broker.store, &client.settings);
     let mut connector = Connector {
         server: server.id,
         id: new_id().map_err(OAuthError::from)?.0,
@@ -202,7 +210,7 @@ async fn store(
         settings: serde_json::to_string(settings).unwrap_or_default(),
     };
     // Users keep their tokens if only the client secret or the scopes change.
-    if let Ok((before, old)) = plane.broker.server_client(&server.id)
+    if let Ok((before, old)) = context.broker.server_client(&server.id)
         && (old.each_owner, &old.url) == (connector.each_owner, &connector.url)
         && before.settings.has_issuer_of(settings)
         && before.settings.client_id == settings.client_id
@@ -213,7 +221,7 @@ async fn store(
         let mut credentials = Vec::new();
         if let Some(secret) = &client.secret {
             let (name, secret) = (client_secret(&server.id), secret.secret().as_bytes());
-            credentials.push(plane.vault.seal(&admin.0, &name, None, secret, None)?);
+            credentials.push(context.vault.seal(&admin.0, &name, None, secret, None)?);
         }
         if let Some(tokens) = tokens {
             credentials.push(store.seal(&TokenSlot::Server(server.id, None), tokens, None)?);
@@ -225,32 +233,32 @@ async fn store(
         })
     };
     let title = format!("connect upstream OAuth for {}", server.name);
-    submit::unless_approval_is_needed(plane, admin, title, &[put()?.into()]).await?;
+    submit::unless_approval_is_needed(context, admin, title, &[put()?.into()]).await?;
     store.apply(put).await?;
-    plane.probe.wait_until_applied().await;
+    context.probe.wait_until_applied().await;
     Ok(())
 }
 
 pub(super) async fn disconnect(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let server = server(&plane, &name).await?.id;
-    let tokens = plane.broker.tokens_of_server(server);
+) -> Result<Response, AdminApiError> {
+    let server = server(&context, &name).await?.id;
+    let tokens = context.broker.tokens_of_server(server);
     let remove = OAuthCommand::ConnectorRemove {
         actor: admin.0,
         server,
     };
-    let result = plane.replica.commit(&remove.into()).await?;
+    let result = context.replica.commit(&remove.into()).await?;
     if result == CommandResult::NotFound {
-        return Err(AdminRefusal::OAuthUnknown);
+        return Err(AdminApiError::OAuthUnknown);
     }
     problem::recorded(result)?;
-    plane.probe.wait_until_applied().await;
+    context.probe.wait_until_applied().await;
     let ended = Disconnected {
         deleted: tokens.len(),
-        not_revoked: plane.broker.revoke(tokens).await,
+        not_revoked: context.broker.revoke(tokens).await,
     };
     respond::object(StatusCode::OK, &ended, None)
 }

@@ -12,36 +12,40 @@ use tollbook_state::Micros;
 
 use super::api::{BackupRecorded, ClusterHealth, Diagnoses, DiagnosisLevel, NodeHealth};
 use super::guard::Actor;
-use super::problem::AdminRefusal;
-use super::{Plane, cluster, respond};
+use super::problem::AdminApiError;
+use super::{AdminContext, cluster, respond};
 use crate::times::time;
 use crate::{doctor, process_log};
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, AdminRefusal> {
+) -> Result<T, AdminApiError> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|_panicked| AdminRefusal::Internal)
+    done.map_err(|_panicked| AdminApiError::Internal)
 }
 
-pub(super) async fn settings(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let settings = blocking(move || plane.reloader.settings()).await?;
+pub(super) async fn settings(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let settings = blocking(move || context.reloader.settings()).await?;
     respond::object(StatusCode::OK, &settings, None)
 }
 
 pub(super) async fn reload(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-) -> Result<Response, AdminRefusal> {
-    let reloaded = blocking(move || plane.reloader.reload(&admin.0)).await??;
+) -> Result<Response, AdminApiError> {
+    let reloaded = blocking(move || context.reloader.reload(&admin.0)).await??;
     respond::object(StatusCode::OK, &reloaded, None)
 }
 
-pub(super) async fn health(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    outage_check::check(&plane.gate).await;
-    let reports = plane.probe.ask_all().await;
-    let findings = doctor::quick(&plane.probe, &reports);
-    let nodes = cluster::shown(&plane, &reports).nodes.into_iter();
+pub(super) async fn health(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    outage_check::check(&context.gateway).await;
+    let reports = context.probe.ask_all().await;
+    let findings = doctor::quick(&context.probe, &reports);
+    let nodes = cluster::shown(&context, &reports).nodes.into_iter();
     let nodes = nodes.map(|node| NodeHealth {
         ready: node.up && node.not_ready.is_empty(),
         name: node.name,
@@ -52,8 +56,8 @@ pub(super) async fn health(State(plane): State<Arc<Plane>>) -> Result<Response, 
         disk_free: node.disk_free,
         version: node.version,
     });
-    let expires = plane
-        .gate
+    let expires = context
+        .gateway
         .door
         .tls()
         .map(|tls| tls.validity().1.saturating_mul(1_000_000));
@@ -61,16 +65,16 @@ pub(super) async fn health(State(plane): State<Arc<Plane>>) -> Result<Response, 
         .values()
         .filter_map(|node| node.last_backup_us)
         .max();
-    let signed = *plane.book.signed.borrow();
+    let signed = *context.audit_log.signed.borrow();
     let health = ClusterHealth {
         degraded: findings
             .iter()
             .any(|one| one.level == DiagnosisLevel::Error),
-        node: plane.identity.config.node.name.clone(),
-        origin: plane.identity.config.cluster.origin.clone(),
-        url: plane.gate.door.base_url.clone(),
+        node: context.identity.config.node.name.clone(),
+        origin: context.identity.config.cluster.origin.clone(),
+        url: context.gateway.door.base_url.clone(),
         certificate_expires: expires.map(Micros).map(time),
-        records: plane
+        records: context
             .replica
             .read(|state| state.head().map_or(0, Head::size)),
         signed,
@@ -81,12 +85,14 @@ pub(super) async fn health(State(plane): State<Arc<Plane>>) -> Result<Response, 
     respond::object(StatusCode::OK, &health, None)
 }
 
-pub(super) async fn diagnose(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn diagnose(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
     // A diagnosis syncs the disk and connects to every server, so only a few may run at once.
-    let permit = Arc::clone(&plane.readers).try_acquire_owned();
-    let _permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
-    outage_check::check(&plane.gate).await;
-    let findings = doctor::thorough(&plane.probe, &plane.reloader).await;
+    let permit = Arc::clone(&context.readers).try_acquire_owned();
+    let _permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    outage_check::check(&context.gateway).await;
+    let findings = doctor::thorough(&context.probe, &context.reloader).await;
     respond::object(StatusCode::OK, &Diagnoses { findings }, None)
 }
 
@@ -100,12 +106,12 @@ pub(super) async fn recent_log() -> Response {
 
 /// Records the time of a backup. Only the backup command knows that it is complete and verified.
 pub(super) async fn backup_completed(
-    State(plane): State<Arc<Plane>>,
-) -> Result<Response, AdminRefusal> {
-    let identity = Arc::clone(&plane.identity);
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let identity = Arc::clone(&context.identity);
     let now = identity.clock.wall();
     let recorded = blocking(move || identity.dir.record_backup(now)).await?;
-    recorded.map_err(AdminRefusal::BackupTime)?;
-    *plane.identity.last_backup.lock() = Some(now);
+    recorded.map_err(AdminApiError::BackupTime)?;
+    *context.identity.last_backup.lock() = Some(now);
     respond::object(StatusCode::OK, &BackupRecorded { time: time(now) }, None)
 }

@@ -15,22 +15,24 @@ use super::guard::Actor;
 use super::named_change::NamedChange;
 use super::operations::checks;
 use super::operations::policies::{self, findings, unknown};
-use super::problem::{self, AdminRefusal};
-use super::{Plane, respond, submit};
+use super::problem::{self, AdminApiError};
+use super::{AdminContext, respond, submit};
 use crate::times;
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let policies = plane
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let policies = context
         .replica
         .read(|state| Vec::from_iter(state.policies().map(|one| shown(state, one))));
     respond::object(StatusCode::OK, &policies, None)
 }
 
 pub(super) async fn show(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let found = plane.replica.read(|state| {
+) -> Result<Response, AdminApiError> {
+    let found = context.replica.read(|state| {
         let policy = state.policy(&name)?;
         Some(api::Policy {
             text: Some(policy.text.clone()),
@@ -42,7 +44,10 @@ pub(super) async fn show(
     respond::object(StatusCode::OK, &policy, Some(policy.revision))
 }
 
-pub(super) async fn apply(change: NamedChange, request: Request) -> Result<Response, AdminRefusal> {
+pub(super) async fn apply(
+    change: NamedChange,
+    request: Request,
+) -> Result<Response, AdminApiError> {
     put(change, request, None).await
 }
 
@@ -50,22 +55,22 @@ pub(super) async fn apply(change: NamedChange, request: Request) -> Result<Respo
 pub(super) async fn propose(
     change: NamedChange,
     request: Request,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     put(change, request, Some(ChangeKind::Proposal)).await
 }
 
 /// Reads and compiles the policy in a request's body.
 pub(super) async fn read(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     name: &str,
     request: Request,
-) -> Result<(PolicyPut, tollbook_policy::Policy), AdminRefusal> {
+) -> Result<(PolicyPut, tollbook_policy::Policy), AdminApiError> {
     checks::name("policy", name)?;
-    let (limits, deadlines) = (&plane.gate.limits, &plane.gate.deadlines());
+    let (limits, deadlines) = (&context.gateway.limits, &context.gateway.deadlines());
     let bytes = respond::body(request, limits.policy_bytes, deadlines.body).await?;
-    let text = String::from_utf8(bytes.into()).map_err(|_| AdminRefusal::Utf8)?;
-    let labels = plane.gate.labels_beside(name).await;
+    let text = String::from_utf8(bytes.into()).map_err(|_| AdminApiError::Utf8)?;
+    let labels = context.gateway.labels_of_other_policies(name).await;
     let (actor, name) = (admin.0.clone(), name.to_owned());
     let compile = move || policies::compile(&actor, &name, &text, &|one| labels.contains(one));
     respond::blocking(compile).await?
@@ -73,10 +78,10 @@ pub(super) async fn read(
 
 /// How a draft differs from the active revision.
 pub(super) async fn compare(
-    plane: &Plane,
+    context: &AdminContext,
     put: &PolicyPut,
-) -> Result<(Vec<PolicyDifference>, ChangeKind), AdminRefusal> {
-    let active = plane
+) -> Result<(Vec<PolicyDifference>, ChangeKind), AdminApiError> {
+    let active = context
         .replica
         .read(|state| policies::active(state, &put.name));
     let draft = put.text.clone();
@@ -87,8 +92,8 @@ async fn put(
     change: NamedChange,
     request: Request,
     mut kind: Option<ChangeKind>,
-) -> Result<Response, AdminRefusal> {
-    let (mut put, policy) = read(&change.plane, &change.actor, &change.name, request).await?;
+) -> Result<Response, AdminApiError> {
+    let (mut put, policy) = read(&change.context, &change.actor, &change.name, request).await?;
     let warnings = findings(policy.warnings());
     let digest = hex(&put.digest.0);
     let target = change.target(|state, name| {
@@ -96,22 +101,25 @@ async fn put(
         Ok((revision, revision))
     });
     let (revision, held_to) = target.await?;
-    let (plane, name) = (change.plane, change.name);
+    let (context, name) = (change.context, change.name);
     put.expected = held_to;
-    let keys = plane
+    let keys = context
         .replica
         .read(|state| policies::admit(state, &policy))?;
-    submit::create_keys(&plane, &change.actor, keys).await?;
+    submit::create_keys(&context, &change.actor, keys).await?;
     if kind.is_none()
-        && plane
+        && context
             .replica
-            .read(|state| state.needs_second_person(&name, ChangeKind::Change))
+            .read(|state| state.needs_two_person_approval(&name, ChangeKind::Change))
     {
-        kind = Some(compare(&plane, &put).await?.1);
+        kind = Some(compare(&context, &put).await?.1);
     }
     let (result, request) = match kind {
-        Some(kind) => submit::propose(&plane, ProposedChange::Policy(put), kind).await?,
-        None => (plane.replica.commit(&Command::PolicyPut(put)).await?, None),
+        Some(kind) => submit::propose(&context, ProposedChange::Policy(put), kind).await?,
+        None => (
+            context.replica.commit(&Command::PolicyPut(put)).await?,
+            None,
+        ),
     };
     // The command carried the `If-Match` revision, so a concurrent update through any node
     // conflicts.
@@ -136,7 +144,7 @@ async fn put(
     )
 }
 
-pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal> {
+pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
     let target = change.target(|state, name| {
         let policy = state.policy(name).ok_or_else(|| unknown(name.to_owned()))?;
         Ok((shown(state, policy), policy.revision))
@@ -147,10 +155,10 @@ pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal
         name: change.name.clone(),
         expected: held_to,
     };
-    let result = change.plane.replica.commit(&remove).await?;
+    let result = change.context.replica.commit(&remove).await?;
     if let CommandResult::InUse { grant, count } = result {
         let first = grant.0.iter().copied().map(char::from).collect();
-        return Err(AdminRefusal::PolicyInUse { count, first });
+        return Err(AdminApiError::PolicyInUse { count, first });
     }
     problem::put(result, &change.name, unknown, held_to)?;
     respond::object(StatusCode::OK, &policy, None)

@@ -9,7 +9,7 @@ use tollbook_export::delivery::DeliveryError;
 use tollbook_gate::token::TokenError;
 use tollbook_raft::{ChangeError, CommitError, NodeId};
 use tollbook_state::limits::SET_COMMANDS;
-use tollbook_state::{Bound, CommandResult, NotDecided, Rejection};
+use tollbook_state::{ApprovalFailure, Bound, CommandResult, Rejection};
 use tollbook_upstream::routes::RouteError;
 use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::vault::VaultError;
@@ -24,7 +24,7 @@ use crate::vault::RotateError;
 
 /// Why an admin request is rejected.
 #[derive(Debug, Error)]
-pub(super) enum AdminRefusal {
+pub(super) enum AdminApiError {
     #[error("the cluster CA was not rotated on every node; run the command again")]
     Authority(#[from] AuthorityError),
     #[error(transparent)]
@@ -66,7 +66,7 @@ pub(super) enum AdminRefusal {
     #[error(
         "this node is still copying part of the audit log; use another node, or try again later"
     )]
-    BookPartial,
+    AuditLogPartial,
     #[error("the request body exceeds the limit of {limit} bytes")]
     BodyTooLarge { limit: usize },
     #[error(transparent)]
@@ -193,7 +193,7 @@ pub(super) enum AdminRefusal {
     #[error("`{name}` was not removed and has never signed in, so there is nothing to allow")]
     OwnerNotBarred { name: String },
     #[error("this node has no SSO listener; set `sso.listen` and `sso.url`")]
-    PeopleOff,
+    SsoOff,
     #[error("this link was used already; if that was not you, tell an administrator")]
     LinkUsed,
     #[error("this link has expired; ask for a new one")]
@@ -211,7 +211,7 @@ pub(super) enum AdminRefusal {
     )]
     RevisionUnknown,
     #[error("this node is already running a policy replay; try again in a few seconds")]
-    RehearsalBusy,
+    ReplayBusy,
     #[error(
         "no inclusion proof is available for this record; if it is new, try again after the next \
          checkpoint"
@@ -244,7 +244,7 @@ pub(super) enum AdminRefusal {
         "stdio servers are disabled on this node; set `[stdio] mode = \"confined\"` in each node's \
          `tollbook.toml` and restart it"
     )]
-    ProgramsOff,
+    StdioOff,
     #[error("invalid query for this route: {reason}")]
     Query { reason: String },
     #[error("too many concurrent readers of the audit log; try again")]
@@ -276,14 +276,14 @@ pub(super) enum AdminRefusal {
     #[error("the body is not UTF-8; save it as UTF-8")]
     Utf8,
     #[error(transparent)]
-    NotDecided(NotDecided),
+    NotDecided(ApprovalFailure),
     #[error("a label must have 1 to 32 characters from `a-z 0-9 _ -`")]
     Label,
     #[error(
         "a user name has 1 to 128 bytes in Unicode form NFC, no control or invisible characters \
          and no space at either end, and is none that the gateway uses in its own records"
     )]
-    Person,
+    User,
     #[error("give a reason of 1 to 200 bytes; it is recorded in the audit log")]
     Reason,
     #[error(
@@ -410,7 +410,7 @@ pub(super) enum AdminRefusal {
     Archive(#[source] ArchiveError),
 }
 
-impl AdminRefusal {
+impl AdminApiError {
     /// Adds the secrets of a pending change, which cannot be shown again after its approval.
     pub(super) fn with_secrets(mut self, token: Option<&str>, link: Option<&str>) -> Self {
         if let Self::Pending(pending) = &mut self {
@@ -429,12 +429,12 @@ impl AdminRefusal {
     }
 }
 
-pub(super) async fn path_unknown() -> AdminRefusal {
-    AdminRefusal::PathUnknown
+pub(super) async fn path_unknown() -> AdminApiError {
+    AdminApiError::PathUnknown
 }
 
-pub(super) async fn method_unknown() -> AdminRefusal {
-    AdminRefusal::MethodUnknown
+pub(super) async fn method_unknown() -> AdminApiError {
+    AdminApiError::MethodUnknown
 }
 
 /// Converts a command's result into the new revision and whether anything changed, or into an
@@ -443,26 +443,26 @@ pub(super) async fn method_unknown() -> AdminRefusal {
 pub(super) fn put(
     result: CommandResult,
     name: &str,
-    unknown: fn(String) -> AdminRefusal,
+    unknown: fn(String) -> AdminApiError,
     held_to: Option<u64>,
-) -> Result<(u64, bool), AdminRefusal> {
+) -> Result<(u64, bool), AdminApiError> {
     match result {
         CommandResult::Put { revision, changed } => Ok((revision, changed)),
         CommandResult::Conflict { revision } => Err(match held_to {
-            Some(_) => AdminRefusal::PreconditionFailed { revision },
-            None => AdminRefusal::Conflict { revision },
+            Some(_) => AdminApiError::PreconditionFailed { revision },
+            None => AdminApiError::Conflict { revision },
         }),
-        CommandResult::Full(bound) => Err(AdminRefusal::Full(bound)),
+        CommandResult::Full(bound) => Err(AdminApiError::Full(bound)),
         CommandResult::InUse { grant, count } => {
             let first = grant.0.iter().copied().map(char::from).collect();
-            Err(AdminRefusal::ServerInUse { count, first })
+            Err(AdminApiError::ServerInUse { count, first })
         }
-        CommandResult::NameTaken { .. } => Err(AdminRefusal::ServerNameTaken {
+        CommandResult::NameTaken { .. } => Err(AdminApiError::ServerNameTaken {
             name: name.to_owned(),
         }),
-        CommandResult::NotDecided(why) => Err(AdminRefusal::NotDecided(why)),
+        CommandResult::NotDecided(why) => Err(AdminApiError::NotDecided(why)),
         CommandResult::NotFound => Err(unknown(name.to_owned())),
-        CommandResult::Rejected(rejection) => Err(AdminRefusal::Rejected(rejection)),
+        CommandResult::Rejected(rejection) => Err(AdminApiError::Rejected(rejection)),
         other @ (CommandResult::Admitted(_)
         | CommandResult::Denied(_)
         | CommandResult::JoinRefused(_)
@@ -481,25 +481,25 @@ pub(super) fn put(
                 result = %other,
                 "the change returned the result of a different command; this is a bug"
             );
-            Err(AdminRefusal::Internal)
+            Err(AdminApiError::Internal)
         }
     }
 }
 
 /// Succeeds if the command was applied; otherwise returns why it was rejected.
-pub(super) fn done(result: CommandResult) -> Result<(), AdminRefusal> {
+pub(super) fn done(result: CommandResult) -> Result<(), AdminApiError> {
     if matches!(result, CommandResult::Recorded { .. }) {
         return Ok(());
     }
-    put(result, "", |_| AdminRefusal::Internal, None).map(drop)
+    put(result, "", |_| AdminApiError::Internal, None).map(drop)
 }
 
 /// Returns the index of the first record that a command wrote, or why it was rejected.
-pub(super) fn recorded(result: CommandResult) -> Result<u64, AdminRefusal> {
+pub(super) fn recorded(result: CommandResult) -> Result<u64, AdminApiError> {
     if let CommandResult::Recorded { first, .. } = result {
         return Ok(first);
     }
-    put(result, "", |_| AdminRefusal::Internal, None).and(Err(AdminRefusal::Internal))
+    put(result, "", |_| AdminApiError::Internal, None).and(Err(AdminApiError::Internal))
 }
 
 fn configuration_errors(count: usize, findings: &[Finding]) -> String {

@@ -18,9 +18,9 @@ use uuid::Uuid;
 use tollbook_state::State;
 use tollbook_state::command::{Micros, ServerId};
 
-use super::Plane;
+use super::AdminContext;
 use super::operations::checks::shortened;
-use super::problem::AdminRefusal;
+use super::problem::AdminApiError;
 use crate::config::read_duration;
 
 /// The default size limit of a JSON request body, such as a server or a grant.
@@ -31,8 +31,8 @@ pub(super) fn object(
     status: StatusCode,
     object: &impl Serialize,
     revision: Option<u64>,
-) -> Result<Response, AdminRefusal> {
-    let body = serde_json::to_vec(object).map_err(|_| AdminRefusal::Internal)?;
+) -> Result<Response, AdminApiError> {
+    let body = serde_json::to_vec(object).map_err(|_| AdminApiError::Internal)?;
     let mut response = (status, body).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -47,7 +47,7 @@ pub(super) fn made(
     path: &str,
     object: &impl Serialize,
     revision: u64,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let mut response = self::object(StatusCode::CREATED, object, Some(revision))?;
     if let Ok(location) = HeaderValue::try_from(format!("/api/v1/{path}")) {
         response.headers_mut().insert(LOCATION, location);
@@ -58,42 +58,50 @@ pub(super) fn made(
 /// Extracts a required JSON body of at most `LIMIT` bytes.
 pub(super) struct JsonBody<T, const LIMIT: usize = OBJECT_BYTES_MAX>(pub(super) T);
 
-impl<T: DeserializeOwned, const LIMIT: usize> FromRequest<Arc<Plane>> for JsonBody<T, LIMIT> {
-    type Rejection = AdminRefusal;
+impl<T: DeserializeOwned, const LIMIT: usize> FromRequest<Arc<AdminContext>>
+    for JsonBody<T, LIMIT>
+{
+    type Rejection = AdminApiError;
 
-    async fn from_request(request: Request, plane: &Arc<Plane>) -> Result<Self, AdminRefusal> {
-        let bytes = body(request, LIMIT, plane.gate.deadlines().body).await?;
+    async fn from_request(
+        request: Request,
+        context: &Arc<AdminContext>,
+    ) -> Result<Self, AdminApiError> {
+        let bytes = body(request, LIMIT, context.gateway.deadlines().body).await?;
         serde_json::from_slice(&bytes)
             .map(Self)
-            .map_err(AdminRefusal::Json)
+            .map_err(AdminApiError::Json)
     }
 }
 
 /// A body that may be missing or `null`.
 pub(super) struct OptionalBody<T>(pub(super) T);
 
-impl<T: DeserializeOwned + Default> FromRequest<Arc<Plane>> for OptionalBody<T> {
-    type Rejection = AdminRefusal;
+impl<T: DeserializeOwned + Default> FromRequest<Arc<AdminContext>> for OptionalBody<T> {
+    type Rejection = AdminApiError;
 
-    async fn from_request(request: Request, plane: &Arc<Plane>) -> Result<Self, AdminRefusal> {
+    async fn from_request(
+        request: Request,
+        context: &Arc<AdminContext>,
+    ) -> Result<Self, AdminApiError> {
         if request.body().is_end_stream() {
             return Ok(Self(T::default()));
         }
-        let JsonBody(given) = JsonBody::<Option<T>>::from_request(request, plane).await?;
+        let JsonBody(given) = JsonBody::<Option<T>>::from_request(request, context).await?;
         Ok(Self(given.unwrap_or_default()))
     }
 }
 
 /// Extracts the query string. An invalid query is rejected with problem details, like other errors.
-pub(super) struct Queried<T>(pub(super) T);
+pub(super) struct QueryParams<T>(pub(super) T);
 
-impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Queried<T> {
-    type Rejection = AdminRefusal;
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for QueryParams<T> {
+    type Rejection = AdminApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminRefusal> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminApiError> {
         Query::try_from_uri(&parts.uri)
             .map(|Query(asked)| Self(asked))
-            .map_err(|error| AdminRefusal::Query {
+            .map_err(|error| AdminApiError::Query {
                 reason: error.body_text(),
             })
     }
@@ -102,28 +110,28 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Queried<T> {
 /// Runs blocking or long work off the runtime's worker threads.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, AdminRefusal> {
+) -> Result<T, AdminApiError> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|_panicked| AdminRefusal::Internal)
+        .map_err(|_panicked| AdminApiError::Internal)
 }
 
 /// Logs why the audit log cannot be read, and returns the generic error for the client.
-pub(super) fn unreadable(error: impl std::fmt::Display) -> AdminRefusal {
+pub(super) fn unreadable(error: impl std::fmt::Display) -> AdminApiError {
     tracing::error!(%error, "cannot read the audit log");
-    AdminRefusal::Log
+    AdminApiError::Log
 }
 
 /// Parses a duration such as `7d`, and returns the time that long ago.
-pub(super) fn ago(plane: &Plane, text: &str) -> Result<Micros, AdminRefusal> {
-    Ok(Micros(now(plane).0.saturating_sub(micros(text)?)))
+pub(super) fn ago(context: &AdminContext, text: &str) -> Result<Micros, AdminApiError> {
+    Ok(Micros(now(context).0.saturating_sub(micros(text)?)))
 }
 
 /// Parses a duration in a query, such as `1m`, into microseconds.
-pub(super) fn micros(text: &str) -> Result<u64, AdminRefusal> {
+pub(super) fn micros(text: &str) -> Result<u64, AdminApiError> {
     read_duration(text)
         .and_then(|time| time.as_micros().try_into().ok())
-        .ok_or_else(|| AdminRefusal::Query {
+        .ok_or_else(|| AdminApiError::Query {
             reason: format!("`{}` is not a duration such as `1h`", shortened(text)),
         })
 }
@@ -133,7 +141,7 @@ pub(super) async fn body(
     request: Request,
     limit: usize,
     time: Duration,
-) -> Result<Bytes, AdminRefusal> {
+) -> Result<Bytes, AdminApiError> {
     let headers = request.headers();
     let kind = headers
         .get(CONTENT_TYPE)
@@ -145,27 +153,27 @@ pub(super) async fn body(
         "application/json" | "application/json;charset=utf-8"
     );
     if !plain || headers.contains_key(CONTENT_ENCODING) {
-        return Err(AdminRefusal::TypeUnsupported);
+        return Err(AdminApiError::TypeUnsupported);
     }
     let whole = Limited::new(request.into_body(), limit).collect();
     match tokio::time::timeout(time, whole).await {
         Ok(Ok(whole)) => Ok(whole.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
-            Err(AdminRefusal::BodyTooLarge { limit })
+            Err(AdminApiError::BodyTooLarge { limit })
         }
-        Ok(Err(_)) | Err(_) => Err(AdminRefusal::BodyLate),
+        Ok(Err(_)) | Err(_) => Err(AdminApiError::BodyLate),
     }
 }
 
 /// Waits until this node has applied everything committed so far, even across an election. A change
 /// must not be based on state older than what its author has already seen.
-pub(super) async fn catch_up(plane: &Plane) -> Result<(), AdminRefusal> {
-    Ok(plane.probe.catch_up().await?)
+pub(super) async fn catch_up(context: &AdminContext) -> Result<(), AdminApiError> {
+    Ok(context.probe.catch_up().await?)
 }
 
 /// The time by this node's clock, or the replicated time if that is later.
-pub(super) fn now(plane: &Plane) -> Micros {
-    plane.replica.read(State::now).max(plane.replica.now())
+pub(super) fn now(context: &AdminContext) -> Micros {
+    context.replica.read(State::now).max(context.replica.now())
 }
 
 /// The revisions that a change may replace, according to `If-Match`.
@@ -182,35 +190,35 @@ pub(super) enum IfMatch {
 impl IfMatch {
     /// Checks the precondition against the current `revision`, which is 0 if the object does not
     /// exist. Returns the revision that the object must still have at commit time, if any.
-    pub(super) fn check(&self, revision: u64) -> Result<Option<u64>, AdminRefusal> {
+    pub(super) fn check(&self, revision: u64) -> Result<Option<u64>, AdminApiError> {
         match self {
             Self::Absent => Ok(None),
             Self::Any if revision > 0 => Ok(None),
             Self::OneOf(wanted) if wanted.contains(&revision) => Ok(Some(revision)),
-            Self::Any | Self::OneOf(_) => Err(AdminRefusal::PreconditionFailed { revision }),
+            Self::Any | Self::OneOf(_) => Err(AdminApiError::PreconditionFailed { revision }),
         }
     }
 }
 
 impl<S: Sync> FromRequestParts<S> for IfMatch {
-    type Rejection = AdminRefusal;
+    type Rejection = AdminApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminRefusal> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminApiError> {
         if_match(&parts.headers)
     }
 }
 
 /// Reads `If-Match`: `*`, or a list of tags (RFC 9110, 13.1.1).
-fn if_match(headers: &HeaderMap) -> Result<IfMatch, AdminRefusal> {
+fn if_match(headers: &HeaderMap) -> Result<IfMatch, AdminApiError> {
     let mut wanted = Vec::new();
     for value in headers.get_all(IF_MATCH) {
         let text = value
             .to_str()
-            .map_err(|_| AdminRefusal::PreconditionInvalid)?;
+            .map_err(|_| AdminApiError::PreconditionInvalid)?;
         if text == "*" {
             return Ok(IfMatch::Any);
         }
-        tags(text, &mut wanted).ok_or(AdminRefusal::PreconditionInvalid)?;
+        tags(text, &mut wanted).ok_or(AdminApiError::PreconditionInvalid)?;
     }
     if headers.contains_key(IF_MATCH) {
         Ok(IfMatch::OneOf(wanted))
@@ -241,16 +249,19 @@ fn tags(mut text: &str, revisions: &mut Vec<u64>) -> Option<()> {
 }
 
 /// The URL that a server's clients are configured with.
-pub(super) fn endpoint(plane: &Plane, server: ServerId) -> String {
+pub(super) fn endpoint(context: &AdminContext, server: ServerId) -> String {
     if server == ServerId::ALL {
-        return format!("{}/mcp/", plane.gate.door.base_url.trim_end_matches('/'));
+        return format!(
+            "{}/mcp/",
+            context.gateway.door.base_url.trim_end_matches('/')
+        );
     }
-    endpoint_at(plane, &Uuid::from_bytes(server.0).to_string())
+    endpoint_at(context, &Uuid::from_bytes(server.0).to_string())
 }
 
 /// The endpoint with a server's ID or name.
-pub(super) fn endpoint_at(plane: &Plane, server: &str) -> String {
-    let base = plane.gate.door.base_url.trim_end_matches('/');
+pub(super) fn endpoint_at(context: &AdminContext, server: &str) -> String {
+    let base = context.gateway.door.base_url.trim_end_matches('/');
     format!("{base}/mcp/{server}/")
 }
 
@@ -289,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_there_is_replaced() {
+    fn if_match_is_checked_against_the_current_revision() {
         let one_of = IfMatch::OneOf(vec![2, 3]);
         assert_eq!(one_of.check(3).ok(), Some(Some(3)));
         assert!(one_of.check(4).is_err());

@@ -7,46 +7,48 @@ use axum::response::Response;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
 
-use tollbook_state::command::{SecondPerson, Staff, ToolCommand};
+use tollbook_state::command::{RoleAssignment, ToolCommand, TwoPersonMode};
 use tollbook_state::{CommandResult, State as ClusterState};
 
 use super::api::{RoleChange, RoleHolder, RoleNew, RoleRotation};
 use super::guard::Actor;
 use super::operations::{checks, roles, servers};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::sessions::Bearer;
-use super::{Plane, respond, submit};
+use super::sessions::AdminCredential;
+use super::{AdminContext, respond, submit};
 use crate::times;
 
 /// The role to assign, with its token if the actor may see it.
 struct WantedRole {
-    staff: Staff,
+    staff: RoleAssignment,
     servers: Vec<String>,
     token: Option<String>,
 }
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
     let all = |state: &ClusterState| Vec::from_iter(state.staff().map(|one| shown(state, one)));
-    respond::object(StatusCode::OK, &plane.replica.read(all), None)
+    respond::object(StatusCode::OK, &context.replica.read(all), None)
 }
 
 pub(super) async fn add(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(new): JsonBody<RoleNew>,
-) -> Result<Response, AdminRefusal> {
-    let expires = checks::expires(new.expires.as_deref(), respond::now(&plane));
-    let title = format!("give {} the role {}", new.person, new.role.name());
-    let made = assign(&plane, &admin, title, |state| {
-        roles::check_name(state, &new.person)?;
-        if roles::assigned(state, &new.person).is_ok() {
-            return Err(AdminRefusal::RoleTaken { name: new.person });
+) -> Result<Response, AdminApiError> {
+    let expires = checks::expires(new.expires.as_deref(), respond::now(&context));
+    let title = format!("give {} the role {}", new.user, new.role.name());
+    let made = assign(&context, &admin, title, |state| {
+        roles::check_name(state, &new.user)?;
+        if roles::assigned(state, &new.user).is_ok() {
+            return Err(AdminApiError::RoleTaken { name: new.user });
         }
-        let names = (&*admin.0, &*new.person);
+        let names = (&*admin.0, &*new.user);
         let (hash, token) = roles::next_token(state, names, new.token_hash.as_deref())?;
-        let staff = Staff {
-            person: new.person,
+        let staff = RoleAssignment {
+            user: new.user,
             role: new.role,
             token: hash,
             expires: expires?,
@@ -62,16 +64,16 @@ pub(super) async fn add(
 }
 
 pub(super) async fn change(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    Path(person): Path<String>,
+    Path(user): Path<String>,
     JsonBody(RoleChange { role, servers }): JsonBody<RoleChange>,
-) -> Result<Response, AdminRefusal> {
-    let title = format!("give {person} the role {}", role.name());
-    let changed = assign(&plane, &admin, title, |state| {
-        let old = roles::assigned(state, &person)?;
+) -> Result<Response, AdminApiError> {
+    let title = format!("give {user} the role {}", role.name());
+    let changed = assign(&context, &admin, title, |state| {
+        let old = roles::assigned(state, &user)?;
         Ok(WantedRole {
-            staff: Staff { role, ..old },
+            staff: RoleAssignment { role, ..old },
             servers: server_names(state, &servers)?,
             token: None,
         })
@@ -80,37 +82,37 @@ pub(super) async fn change(
 }
 
 pub(super) async fn rotate(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    Extension(bearer): Extension<Bearer>,
-    Path(person): Path<String>,
+    Extension(bearer): Extension<AdminCredential>,
+    Path(user): Path<String>,
     headers: HeaderMap,
     JsonBody(asked): JsonBody<RoleRotation>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let passes_alone = plane.replica.read(|state| {
-        state.second_person() == SecondPerson::Everything && state.is_same_user(&admin.0, &person)
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let passes_alone = context.replica.read(|state| {
+        state.two_person() == TwoPersonMode::Everything && state.is_same_user(&admin.0, &user)
     });
     if passes_alone {
         check_role_token(&bearer, &headers)?;
     }
     let (now, title) = (
-        respond::now(&plane),
-        format!("replace the token of {person}"),
+        respond::now(&context),
+        format!("replace the token of {user}"),
     );
-    let rotated = assign(&plane, &admin, title, |state| {
-        let mut staff = roles::assigned(state, &person)?;
+    let rotated = assign(&context, &admin, title, |state| {
+        let mut staff = roles::assigned(state, &user)?;
         if asked.expires.is_some() || staff.expires <= now {
             staff.expires = checks::expires(asked.expires.as_deref(), now)?;
         }
         let given = asked.token_hash.as_deref();
-        let (hash, token) = roles::next_token(state, (&admin.0, &person), given)?;
+        let (hash, token) = roles::next_token(state, (&admin.0, &user), given)?;
         if token.is_none() && given.is_none() {
-            return Err(AdminRefusal::TokenOfOther { name: staff.person });
+            return Err(AdminApiError::TokenOfOther { name: staff.user });
         }
         staff.token = hash;
         Ok(WantedRole {
-            servers: state.role_servers(&person).to_vec(),
+            servers: state.role_servers(&user).to_vec(),
             staff,
             token,
         })
@@ -119,21 +121,22 @@ pub(super) async fn rotate(
 }
 
 /// A session or a login must not by itself create a token that outlasts it.
-fn check_role_token(bearer: &Bearer, headers: &HeaderMap) -> Result<(), AdminRefusal> {
-    let is_token = matches!(bearer, Bearer::Person(..)) && headers.contains_key(AUTHORIZATION);
-    is_token.then_some(()).ok_or(AdminRefusal::NoRoleToken)
+fn check_role_token(bearer: &AdminCredential, headers: &HeaderMap) -> Result<(), AdminApiError> {
+    let is_token =
+        matches!(bearer, AdminCredential::User(..)) && headers.contains_key(AUTHORIZATION);
+    is_token.then_some(()).ok_or(AdminApiError::NoRoleToken)
 }
 
 pub(super) async fn rotate_own(
-    plane: State<Arc<Plane>>,
+    context: State<Arc<AdminContext>>,
     Extension(user): Extension<Actor>,
-    Extension(bearer): Extension<Bearer>,
+    Extension(bearer): Extension<AdminCredential>,
     headers: HeaderMap,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     check_role_token(&bearer, &headers)?;
     let (name, asked) = (Path(user.0.clone()), JsonBody(RoleRotation::default()));
     rotate(
-        plane,
+        context,
         Extension(user),
         Extension(bearer),
         name,
@@ -144,18 +147,18 @@ pub(super) async fn rotate_own(
 }
 
 pub(super) async fn remove(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    Path(person): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let find = |state: &ClusterState| Some(shown(state, state.staff_member(&person)?));
-    let Some(removed) = plane.replica.read(find) else {
-        return Err(AdminRefusal::RoleUnknown { name: person });
+    Path(user): Path<String>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let find = |state: &ClusterState| Some(shown(state, state.role_assignment_of(&user)?));
+    let Some(removed) = context.replica.read(find) else {
+        return Err(AdminApiError::RoleUnknown { name: user });
     };
-    let (actor, title) = (admin.0.clone(), format!("remove the role of {person}"));
-    let remove = ToolCommand::RoleRemove { actor, person };
-    let result = submit::commit(&plane, &admin, title, &remove.into()).await?;
+    let (actor, title) = (admin.0.clone(), format!("remove the role of {user}"));
+    let remove = ToolCommand::RoleRemove { actor, user };
+    let result = submit::commit(&context, &admin, title, &remove.into()).await?;
     // Another administrator may have been faster.
     if result != CommandResult::NotFound {
         problem::recorded(result)?;
@@ -165,13 +168,13 @@ pub(super) async fn remove(
 
 /// Responds once every node that can be reached knows the role.
 async fn assign(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     title: String,
-    wanted: impl FnOnce(&ClusterState) -> Result<WantedRole, AdminRefusal>,
-) -> Result<RoleHolder, AdminRefusal> {
-    respond::catch_up(plane).await?;
-    let (command, holder) = plane.replica.read(|state| {
+    wanted: impl FnOnce(&ClusterState) -> Result<WantedRole, AdminApiError>,
+) -> Result<RoleHolder, AdminApiError> {
+    respond::catch_up(context).await?;
+    let (command, holder) = context.replica.read(|state| {
         let wanted = wanted(state)?;
         let holder = RoleHolder {
             servers: wanted.servers.clone(),
@@ -180,30 +183,30 @@ async fn assign(
             ..shown(state, &wanted.staff)
         };
         let command = roles::assign(state, &admin.0, wanted.staff, wanted.servers)?;
-        Ok::<_, AdminRefusal>((command, holder))
+        Ok::<_, AdminApiError>((command, holder))
     })?;
-    let result = submit::commit(plane, admin, title, &command).await;
+    let result = submit::commit(context, admin, title, &command).await;
     let result = result.map_err(|refusal| refusal.with_secrets(holder.token.as_deref(), None))?;
     if result == CommandResult::Stale {
-        let name = holder.person;
-        return Err(AdminRefusal::RoleTaken { name });
+        let name = holder.user;
+        return Err(AdminApiError::RoleTaken { name });
     }
     problem::recorded(result)?;
-    plane.probe.wait_until_applied().await;
+    context.probe.wait_until_applied().await;
     Ok(holder)
 }
 
-fn server_names(state: &ClusterState, given: &[String]) -> Result<Vec<String>, AdminRefusal> {
+fn server_names(state: &ClusterState, given: &[String]) -> Result<Vec<String>, AdminApiError> {
     let name = |text: &String| Ok(servers::find(state, text)?.name.clone());
     given.iter().map(name).collect()
 }
 
-pub(super) fn shown(state: &ClusterState, staff: &Staff) -> RoleHolder {
+pub(super) fn shown(state: &ClusterState, staff: &RoleAssignment) -> RoleHolder {
     RoleHolder {
-        person: staff.person.clone(),
+        user: staff.user.clone(),
         role: staff.role,
-        servers: state.role_servers(&staff.person).to_vec(),
-        from_sso: state.is_sso_role(&staff.person),
+        servers: state.role_servers(&staff.user).to_vec(),
+        from_sso: state.is_sso_role(&staff.user),
         expires: times::time(staff.expires),
         token: None,
     }

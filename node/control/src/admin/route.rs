@@ -14,10 +14,10 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use tollbook_state::command::Permission;
 
-use super::Plane;
+use super::AdminContext;
 use super::api::PendingChange;
 use super::named_change::NamedChange;
-use super::respond::{JsonBody, OptionalBody, Queried};
+use super::respond::{JsonBody, OptionalBody, QueryParams};
 
 pub(super) const BYTES: &str = "application/octet-stream";
 pub(super) const LINES: &str = "application/x-ndjson";
@@ -36,7 +36,7 @@ pub(super) struct AdminRoute {
     /// `None` if the route needs no token.
     pub(super) needs: Option<Permission>,
     pub(super) summary: &'static str,
-    pub(super) handler: MethodRouter<Arc<Plane>>,
+    pub(super) handler: MethodRouter<Arc<AdminContext>>,
     pub(super) input: RouteInput,
     pub(super) outputs: Vec<RouteOutput>,
 }
@@ -61,7 +61,7 @@ pub(super) trait DescribesInput {
 }
 
 impl AdminRoute {
-    fn new<H: Handler<T, Arc<Plane>>, T: DescribesInput + 'static>(
+    fn new<H: Handler<T, Arc<AdminContext>>, T: DescribesInput + 'static>(
         method: Method,
         path: &'static str,
         needs: Option<Permission>,
@@ -141,7 +141,7 @@ impl AdminRoute {
 }
 
 /// A route that needs no token.
-pub(super) fn open<H: Handler<T, Arc<Plane>>, T: DescribesInput + 'static>(
+pub(super) fn open<H: Handler<T, Arc<AdminContext>>, T: DescribesInput + 'static>(
     method: Method,
     path: &'static str,
     handler: H,
@@ -152,7 +152,7 @@ pub(super) fn open<H: Handler<T, Arc<Plane>>, T: DescribesInput + 'static>(
 
 macro_rules! guarded_routes {
     ($($name:ident $method:ident),*) => {$(
-        pub(super) fn $name<H: Handler<T, Arc<Plane>>, T: DescribesInput + 'static>(
+        pub(super) fn $name<H: Handler<T, Arc<AdminContext>>, T: DescribesInput + 'static>(
             path: &'static str,
             needs: Permission,
             handler: H,
@@ -181,7 +181,7 @@ impl<T: JsonSchema> DescribesInput for OptionalBody<T> {
     }
 }
 
-impl<T: JsonSchema> DescribesInput for Queried<T> {
+impl<T: JsonSchema> DescribesInput for QueryParams<T> {
     fn describe(input: &mut RouteInput) {
         input.query = Some(T::json_schema);
     }

@@ -16,7 +16,7 @@ use http::StatusCode;
 use tollbook_state::command::Permission::{Administer, Monitor};
 
 use super::route::{AdminRoute, AnyObject, get};
-use super::{Plane, console, guard, openapi, problem, respond};
+use super::{AdminContext, console, guard, openapi, problem, respond};
 
 static DESCRIPTION: LazyLock<String> =
     LazyLock::new(|| format!("{:#}\n", openapi::document(&all())));
@@ -58,8 +58,9 @@ async fn description() -> Response {
     respond::text(StatusCode::OK, "application/json", DESCRIPTION.clone())
 }
 
-pub(super) fn router(plane: Arc<Plane>) -> Router {
-    let guard = |needed| from_fn_with_state((Arc::clone(&plane), needed), guard::admins_only);
+pub(super) fn router(context: Arc<AdminContext>) -> Router {
+    let guard =
+        |needed| from_fn_with_state((Arc::clone(&context), needed), guard::require_admin_auth);
     let mut router = Router::new();
     for route in all() {
         let path = route.path();
@@ -74,7 +75,7 @@ pub(super) fn router(plane: Arc<Plane>) -> Router {
         .method_not_allowed_fallback(problem::method_unknown.layer(guard(Administer)))
         .fallback(problem::path_unknown.layer(guard(Administer)))
         .merge(console::pages())
-        .with_state(plane)
+        .with_state(context)
 }
 
 #[cfg(test)]

@@ -13,21 +13,23 @@ use tollbook_state::command::{Command, VAULT, VaultCommand};
 use super::api::{RecoveryKey, SealStatus};
 use super::credentials::all;
 use super::guard::Actor;
-use super::problem::{self, AdminRefusal};
-use super::respond::Queried;
+use super::problem::{self, AdminApiError};
+use super::respond::QueryParams;
 use super::submit::{self, check_version};
-use super::{Plane, evidence, respond, signing_keys};
-use crate::vault::{SealStanding, rotate};
+use super::{AdminContext, evidence, respond, signing_keys};
+use crate::vault::{VaultAccess, rotate};
 
-pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let (keys, credentials, recovery_shown) = plane.replica.read(|state| {
+pub(super) async fn status(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let (keys, credentials, recovery_shown) = context.replica.read(|state| {
         let vault = state.vault();
         let keys = vault.map(|row| row.keys.iter().map(|key| key.number).collect());
         let shown = vault.is_some_and(|row| row.shown);
         (keys.unwrap_or_default(), all(state).count(), shown)
     });
     let status = SealStatus {
-        opens: !matches!(plane.vault.standing(), SealStanding::Closed),
+        opens: !matches!(context.vault.standing(), VaultAccess::Closed),
         keys,
         credentials,
         recovery_shown,
@@ -45,64 +47,73 @@ pub(super) struct RotationReason {
 
 /// Rotates the data key. Existing data is re-encrypted in the background.
 pub(super) async fn change(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    Queried(why): Queried<RotationReason>,
-) -> Result<Response, AdminRefusal> {
-    check_version(&plane, VAULT)?;
+    QueryParams(why): QueryParams<RotationReason>,
+) -> Result<Response, AdminApiError> {
+    check_version(&context, VAULT)?;
     let what = if why.leaked {
         "replace the data key, the key-encryption key and the recovery key"
     } else {
         "rotate the data key"
     };
-    submit::action(&plane, &admin, what.to_owned()).await?;
-    let changed = rotate(&plane.vault, &plane.members, admin.0.clone(), why.leaked).await;
-    changed.map_err(AdminRefusal::Vault)?;
+    submit::action(&context, &admin, what.to_owned()).await?;
+    let changed = rotate(
+        &context.vault,
+        &context.members,
+        admin.0.clone(),
+        why.leaked,
+    )
+    .await;
+    changed.map_err(AdminApiError::Vault)?;
     if why.leaked {
-        let renewed = plane.vault.renew_payload_secret(&admin.0).await;
-        renewed.map_err(AdminRefusal::Vault)?;
-        if !plane.gate.signer().schedule().is_empty() {
-            signing_keys::replace(&plane, &admin, 0).await?;
+        let renewed = context.vault.renew_payload_secret(&admin.0).await;
+        renewed.map_err(AdminApiError::Vault)?;
+        if !context.gateway.signer().schedule().is_empty() {
+            signing_keys::replace(&context, &admin, 0).await?;
         }
     }
-    status(State(plane)).await
+    status(State(context)).await
 }
 
 /// Shows the recovery key, until an administrator confirms that it is saved. Each disclosure is
 /// recorded before the key is sent.
 pub(super) async fn recovery_key(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-) -> Result<Response, AdminRefusal> {
-    check_version(&plane, VAULT)?;
-    respond::catch_up(&plane).await?;
-    let shown = plane
+) -> Result<Response, AdminApiError> {
+    check_version(&context, VAULT)?;
+    respond::catch_up(&context).await?;
+    let shown = context
         .replica
         .read(|state| state.vault().map(|row| row.shown));
     match shown {
-        None => return Err(AdminRefusal::NoVault),
-        Some(true) => return Err(AdminRefusal::RecoveryShown),
+        None => return Err(AdminApiError::NoVault),
+        Some(true) => return Err(AdminApiError::RecoveryShown),
         Some(false) => {}
     }
-    let key = plane.vault.recovery_key().map_err(AdminRefusal::Sealed)?;
+    let key = context
+        .vault
+        .recovery_key()
+        .map_err(AdminApiError::Sealed)?;
     let what = "see the recovery key, which decrypts all credentials in a backup";
-    submit::action(&plane, &admin, what.to_owned()).await?;
-    evidence::told(&plane, &admin, "disclose", "recovery_key".to_owned()).await?;
+    submit::action(&context, &admin, what.to_owned()).await?;
+    evidence::told(&context, &admin, "disclose", "recovery_key".to_owned()).await?;
     respond::object(StatusCode::OK, &RecoveryKey { key }, None)
 }
 
 /// Confirms that the recovery key is saved, so that it is never shown again. This is a separate
 /// request, so that the key can be fetched again after a crash before the confirmation.
 pub(super) async fn recovery_kept(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-) -> Result<Response, AdminRefusal> {
-    check_version(&plane, VAULT)?;
+) -> Result<Response, AdminApiError> {
+    check_version(&context, VAULT)?;
     let kept = Command::Vault(VaultCommand::RecoveryShown {
         actor: admin.0.clone(),
     });
     let title = "stop showing the recovery key".to_owned();
-    let result = submit::commit(&plane, &admin, title, &kept).await?;
-    problem::put(result, "", |_| AdminRefusal::NoVault, None)?;
-    status(State(plane)).await
+    let result = submit::commit(&context, &admin, title, &kept).await?;
+    problem::put(result, "", |_| AdminApiError::NoVault, None)?;
+    status(State(context)).await
 }

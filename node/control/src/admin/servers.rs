@@ -16,9 +16,9 @@ use super::declarative::describe;
 use super::guard::Actor;
 use super::named_change::NamedChange;
 use super::operations::servers::{self, PlannedServer, find, unknown};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
-use super::{Plane, api, credentials, respond, submit};
+use super::{AdminContext, api, credentials, respond, submit};
 use crate::doctor;
 use crate::oauth::broker;
 use crate::times;
@@ -26,11 +26,13 @@ use crate::times;
 /// How long a change of a server waits for its tool list. The gateway keeps trying after that.
 const TOOLS_WAIT: Duration = Duration::from_secs(5);
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let mut servers = plane.replica.read(|state| {
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let mut servers = context.replica.read(|state| {
         state
             .servers()
-            .map(|server| shown(&plane, state, server))
+            .map(|server| shown(&context, state, server))
             .collect::<Vec<_>>()
     });
     servers.sort_by(|one, other| one.name.cmp(&other.name));
@@ -38,36 +40,36 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
 }
 
 pub(super) async fn show(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let server = plane
+) -> Result<Response, AdminApiError> {
+    let server = context
         .replica
-        .read(|state| find(state, &name).map(|s| shown(&plane, state, s)))?;
+        .read(|state| find(state, &name).map(|s| shown(&context, state, s)))?;
     respond::object(StatusCode::OK, &server, Some(server.revision))
 }
 
 pub(super) async fn create(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(new): JsonBody<api::ServerNew>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let server = put(&plane, &admin, servers::new_id(), new, None).await?;
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let server = put(&context, &admin, servers::new_id(), new, None).await?;
     respond::made(&format!("servers/{}", server.id), &server, server.revision)
 }
 
 pub(super) async fn replace(
     change: NamedChange,
     JsonBody(new): JsonBody<api::ServerNew>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let target = change.target(|state, name| {
         find(state, name).map(|server| ((server.id, server.revision), server.revision))
     });
     let ((id, revision), held_to) = target.await?;
     // Pass the revision, so that a concurrent update through any node conflicts.
     let server = put(
-        &change.plane,
+        &change.context,
         &change.actor,
         id,
         new,
@@ -77,11 +79,11 @@ pub(super) async fn replace(
     respond::object(StatusCode::OK, &server, Some(server.revision))
 }
 
-pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal> {
+pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
     let target = change.target(|state, name| {
         let server = find(state, name)?;
         Ok((
-            (server.id, shown(&change.plane, state, server)),
+            (server.id, shown(&change.context, state, server)),
             server.revision,
         ))
     });
@@ -100,55 +102,55 @@ pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal
 /// Commits the change, and asks the server for its tools. `replaces` holds the revision that the
 /// handler read, and the revision that `If-Match` requires.
 async fn put(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     id: ServerId,
     new: api::ServerNew,
     replaces: Option<(u64, Option<u64>)>,
-) -> Result<api::Server, AdminRefusal> {
-    let (name, stdio) = (new.name.clone(), plane.gate.servers.mode());
+) -> Result<api::Server, AdminApiError> {
+    let (name, stdio) = (new.name.clone(), context.gateway.servers.mode());
     let planned = |state: &ClusterState| servers::put(state, &admin.0, id, new, stdio);
-    let PlannedServer { command, upstream } = plane.replica.read(planned)?;
-    credentials::check_assigned_certificate(plane, &command)?;
-    if plane.replica.read(|state| state.needs_approval(&command))
+    let PlannedServer { command, upstream } = context.replica.read(planned)?;
+    credentials::check_assigned_certificate(context, &command)?;
+    if context.replica.read(|state| state.needs_approval(&command))
         && let Some(field) = describe::hidden_field(&upstream)
     {
-        return Err(AdminRefusal::NotReviewable(field));
+        return Err(AdminApiError::NotReviewable(field));
     }
     let (looked_at, held_to) = replaces.unwrap_or_default();
     let revision = servers::put_by(&command).map_or(0, |(put, _)| put.expected);
     let result = if revision == looked_at {
         let verb = if replaces.is_some() { "change" } else { "add" };
-        submit::commit(plane, admin, format!("{verb} server {name}"), &command).await?
+        submit::commit(context, admin, format!("{verb} server {name}"), &command).await?
     } else {
         CommandResult::Conflict { revision }
     };
     problem::put(result, &name, unknown, held_to)?;
-    tested(plane, id, name, &upstream).await
+    tested(context, id, name, &upstream).await
 }
 
 /// Connects to a server and asks for its tools. Failures are reported as the server's warnings.
 pub(super) async fn test(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let server = plane.replica.read(|state| find(state, &name).cloned())?;
-    let server = tested(&plane, server.id, server.name, &server.upstream).await?;
+) -> Result<Response, AdminApiError> {
+    let server = context.replica.read(|state| find(state, &name).cloned())?;
+    let server = tested(&context, server.id, server.name, &server.upstream).await?;
     respond::object(StatusCode::OK, &server, Some(server.revision))
 }
 
 async fn tested(
-    plane: &Plane,
+    context: &AdminContext,
     id: ServerId,
     name: String,
     upstream: &Upstream,
-) -> Result<api::Server, AdminRefusal> {
-    let gate = Arc::clone(&plane.gate);
-    let asking = plane
-        .gate
+) -> Result<api::Server, AdminApiError> {
+    let gateway = Arc::clone(&context.gateway);
+    let asking = context
+        .gateway
         .tasks
-        .spawn(async move { survey(&gate, id).await });
-    let unreachable = || doctor::unreachable(&plane.gate, &name, upstream);
+        .spawn(async move { survey(&gateway, id).await });
+    let unreachable = || doctor::unreachable(&context.gateway, &name, upstream);
     let problem = match tokio::time::timeout(TOOLS_WAIT, asking).await {
         Ok(Ok(Ok(true))) => None,
         // The gateway does not list the tools of a server with per-user credentials, so only test
@@ -168,14 +170,14 @@ async fn tested(
         state.server(&id).map(|server| api::Server {
             warnings: servers::warnings(upstream)
                 .into_iter()
-                .chain(problem.or_else(|| plane.gate.health.list_failure(server)))
+                .chain(problem.or_else(|| context.gateway.health.list_failure(server)))
                 .chain(tool_warnings(state, server))
                 .collect(),
-            ..shown(plane, state, server)
+            ..shown(context, state, server)
         })
     };
     // `None` if the server was removed in the meantime.
-    plane.replica.read(shown).ok_or_else(|| unknown(name))
+    context.replica.read(shown).ok_or_else(|| unknown(name))
 }
 
 /// Warnings about a server's tool inventory.
@@ -215,7 +217,7 @@ fn rejected(state: &ClusterState, server: ServerId) -> usize {
     .count()
 }
 
-fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
+fn shown(context: &AdminContext, state: &ClusterState, server: &Server) -> api::Server {
     let list = |pairs: &[(String, String)]| {
         let of = |(name, from): &(String, String)| api::HeaderReference {
             name: name.clone(),
@@ -224,13 +226,13 @@ fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
         pairs.iter().map(of).collect()
     };
     let upstream = &server.upstream;
-    let program = if let Upstream::Program {
+    let stdio = if let Upstream::Stdio {
         command,
         environment,
         writes,
     } = upstream
     {
-        Some(api::Program {
+        Some(api::StdioOptions {
             command: command.clone(),
             environment: list(environment),
             writes: writes.clone(),
@@ -242,18 +244,18 @@ fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
         Transport::Events => api::Transport::Sse,
         Transport::Streamable => api::Transport::Http,
     };
-    let failure = plane.gate.health.list_failure(server);
+    let failure = context.gateway.health.list_failure(server);
     let expiry = broker::expiry(state, &server.id).map(|end| end.warning(&server.name));
     api::Server {
         id: Uuid::from_bytes(server.id.0).to_string(),
         name: server.name.clone(),
         url: upstream.url().map(str::to_owned),
-        program,
-        endpoint: respond::endpoint(plane, server.id),
-        named_endpoint: Some(respond::endpoint_at(plane, &server.name)),
-        sign_in: plane
+        stdio,
+        endpoint: respond::endpoint(context, server.id),
+        named_endpoint: Some(respond::endpoint_at(context, &server.name)),
+        sign_in: context
             .broker
-            .people
+            .sso
             .url
             .as_ref()
             .map(|url| format!("{url}/mcp/{}", server.name)),

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tollbook_state::command::TokenHash;
 use tollbook_upstream::clock::{Clock, Moment};
 
-use super::problem::AdminRefusal;
+use super::problem::AdminApiError;
 use crate::oauth::random::random_text;
 use crate::tickets::TicketPurpose;
 
@@ -25,19 +25,19 @@ const LINK: TicketPurpose<'_> = TicketPurpose::Console("");
 
 /// The token behind a request or its session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Bearer {
+pub(crate) enum AdminCredential {
     /// The node's `admin.token`, identified by its public ID.
     Directory(String),
     /// A user's token. The role is looked up at each request, by name and hash, because the hash
     /// alone could later be assigned to another user.
-    Person(String, TokenHash),
+    User(String, TokenHash),
     /// A token from `tollbook login`. It is looked up with its role at each request.
     Login(TokenHash),
 }
 
 #[derive(Debug)]
 struct ConsoleSession {
-    bearer: Bearer,
+    bearer: AdminCredential,
     /// When the session expires unless it is used. `None` once a link has been used.
     idle_end: Option<Moment>,
     end: Moment,
@@ -58,7 +58,12 @@ impl ConsoleSessions {
         }
     }
 
-    fn insert(&self, bearer: Bearer, purpose: TicketPurpose<'_>, idle: Duration) -> String {
+    fn insert(
+        &self,
+        bearer: AdminCredential,
+        purpose: TicketPurpose<'_>,
+        idle: Duration,
+    ) -> String {
         let (secret, now, mut all) = (random_text(), self.clock.moment(), self.all.lock());
         all.retain(|_, one| now < one.end);
         let own = all.iter().filter(|(_, one)| one.bearer == bearer);
@@ -82,24 +87,24 @@ impl ConsoleSessions {
 
     /// Creates a sign-in link and returns its path. The code is in the fragment, which browsers
     /// never send.
-    pub(crate) fn link(&self, bearer: Bearer) -> String {
+    pub(crate) fn link(&self, bearer: AdminCredential) -> String {
         format!("/console/#code={}", self.insert(bearer, LINK, LINK_FOR))
     }
 
-    pub(super) fn use_link(&self, code: &str) -> Result<Bearer, AdminRefusal> {
+    pub(super) fn use_link(&self, code: &str) -> Result<AdminCredential, AdminApiError> {
         let mut all = self.all.lock();
         let link = all
             .get_mut(&LINK.hash(code).0)
-            .ok_or(AdminRefusal::LinkUnknown)?;
-        if link.idle_end.ok_or(AdminRefusal::LinkUsed)? <= self.clock.moment() {
-            return Err(AdminRefusal::LinkLate);
+            .ok_or(AdminApiError::LinkUnknown)?;
+        if link.idle_end.ok_or(AdminApiError::LinkUsed)? <= self.clock.moment() {
+            return Err(AdminApiError::LinkLate);
         }
         link.idle_end = None;
         Ok(link.bearer.clone())
     }
 
     /// Starts a session and returns the value of its cookie.
-    pub(super) fn begin(&self, bearer: Bearer) -> String {
+    pub(super) fn begin(&self, bearer: AdminCredential) -> String {
         self.insert(bearer, TicketPurpose::Session, IDLE_FOR)
     }
 
@@ -109,7 +114,7 @@ impl ConsoleSessions {
         &self,
         session: TokenHash,
         is_activity: bool,
-    ) -> Result<Bearer, AdminRefusal> {
+    ) -> Result<AdminCredential, AdminApiError> {
         self.find_at(self.clock.moment(), session, is_activity)
     }
 
@@ -118,12 +123,12 @@ impl ConsoleSessions {
         now: Moment,
         session: TokenHash,
         is_activity: bool,
-    ) -> Result<Bearer, AdminRefusal> {
+    ) -> Result<AdminCredential, AdminApiError> {
         let mut all = self.all.lock();
         let found = all
             .get_mut(&session.0)
             .filter(|one| Some(now) < one.idle_end && now < one.end)
-            .ok_or(AdminRefusal::SessionOver)?;
+            .ok_or(AdminApiError::SessionOver)?;
         if is_activity {
             found.idle_end = Some(now.after(IDLE_FOR));
         }
@@ -173,11 +178,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_ends_after_half_an_idle_hour_or_twelve_busy_ones() {
+    fn a_session_expires_after_30_idle_minutes_or_12_hours() {
         let sessions = ConsoleSessions::new(Clock::default());
         for (is_activity, last_minute) in [(false, 29), (true, 719)] {
-            let session =
-                TicketPurpose::Session.hash(&sessions.begin(Bearer::Directory(String::new())));
+            let session = TicketPurpose::Session
+                .hash(&sessions.begin(AdminCredential::Directory(String::new())));
             let begun = sessions.clock.moment();
             let is_open = |minute: &u64| {
                 sessions
@@ -193,12 +198,16 @@ mod tests {
     }
 
     #[test]
-    fn a_late_link_says_so() {
+    fn an_expired_link_is_reported_as_expired() {
         let sessions = ConsoleSessions::new(Clock::default());
-        let code = sessions.insert(Bearer::Directory(String::new()), LINK, Duration::ZERO);
+        let code = sessions.insert(
+            AdminCredential::Directory(String::new()),
+            LINK,
+            Duration::ZERO,
+        );
         assert!(matches!(
             sessions.use_link(&code),
-            Err(AdminRefusal::LinkLate)
+            Err(AdminApiError::LinkLate)
         ));
     }
 }

@@ -18,19 +18,19 @@ use super::named_change::NamedChange;
 use tollbook_state::Policy;
 
 use super::operations::policies::{self as operations, findings, unknown};
-use super::problem::AdminRefusal;
-use super::respond::Queried;
-use super::{Plane, audit, policies, respond, submit};
+use super::problem::AdminApiError;
+use super::respond::QueryParams;
+use super::{AdminContext, audit, policies, respond, submit};
 use crate::replay::shadow::compare;
 use crate::{background, times};
 
-fn no_shadow(name: String) -> AdminRefusal {
-    AdminRefusal::ShadowUnknown { name }
+fn no_shadow(name: String) -> AdminApiError {
+    AdminApiError::ShadowUnknown { name }
 }
 
-async fn stored(plane: &Plane, name: &str) -> Result<ShadowPolicy, AdminRefusal> {
-    respond::catch_up(plane).await?;
-    plane.replica.read(|state| {
+async fn stored(context: &AdminContext, name: &str) -> Result<ShadowPolicy, AdminApiError> {
+    respond::catch_up(context).await?;
+    context.replica.read(|state| {
         operations::check_exists(state, name)?;
         state
             .shadow(name)
@@ -39,11 +39,13 @@ async fn stored(plane: &Plane, name: &str) -> Result<ShadowPolicy, AdminRefusal>
     })
 }
 
-async fn shown(plane: &Plane, name: &str) -> Result<Shadow, AdminRefusal> {
-    let shadow = stored(plane, name).await?;
-    let active = plane.replica.read(|state| operations::active(state, name));
+async fn shown(context: &AdminContext, name: &str) -> Result<Shadow, AdminApiError> {
+    let shadow = stored(context, name).await?;
+    let active = context
+        .replica
+        .read(|state| operations::active(state, name));
     let is_newer = |policy: &Policy| policy.applied > shadow.applied;
-    let outdated = plane
+    let outdated = context
         .replica
         .read(|state| state.policy(name).is_some_and(is_newer));
     respond::blocking(move || Shadow {
@@ -60,18 +62,21 @@ async fn shown(plane: &Plane, name: &str) -> Result<Shadow, AdminRefusal> {
 }
 
 pub(super) async fn show(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    respond::object(StatusCode::OK, &shown(&plane, &name).await?, None)
+) -> Result<Response, AdminApiError> {
+    respond::object(StatusCode::OK, &shown(&context, &name).await?, None)
 }
 
-pub(super) async fn apply(change: NamedChange, request: Request) -> Result<Response, AdminRefusal> {
-    let (plane, name) = (&change.plane, &change.name);
-    let (put, policy) = policies::read(plane, &change.actor, name, request).await?;
-    submit::check_version(plane, SHADOWS)?;
-    respond::catch_up(plane).await?;
-    plane.replica.read(|state| {
+pub(super) async fn apply(
+    change: NamedChange,
+    request: Request,
+) -> Result<Response, AdminApiError> {
+    let (context, name) = (&change.context, &change.name);
+    let (put, policy) = policies::read(context, &change.actor, name, request).await?;
+    submit::check_version(context, SHADOWS)?;
+    respond::catch_up(context).await?;
+    context.replica.read(|state| {
         operations::check_exists(state, name)?;
         operations::admit(state, &policy).map(drop)
     })?;
@@ -84,16 +89,16 @@ pub(super) async fn apply(change: NamedChange, request: Request) -> Result<Respo
     change
         .commit("shadow policy", &command.into(), unknown, None)
         .await?;
-    plane.probe.wait_until_applied().await;
+    context.probe.wait_until_applied().await;
     let shadow = Shadow {
         warnings: findings(policy.warnings()),
-        ..shown(plane, name).await?
+        ..shown(context, name).await?
     };
     respond::object(StatusCode::OK, &shadow, None)
 }
 
-pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal> {
-    let shadow = shown(&change.plane, &change.name).await?;
+pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
+    let shadow = shown(&change.context, &change.name).await?;
     let command = ShadowCommand::Remove {
         actor: change.actor.0.clone(),
         name: change.name.clone(),
@@ -112,33 +117,33 @@ pub(super) struct ReportPeriod {
 }
 
 pub(super) async fn report(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Queried(asked): Queried<ReportPeriod>,
-) -> Result<Response, AdminRefusal> {
+    QueryParams(asked): QueryParams<ReportPeriod>,
+) -> Result<Response, AdminApiError> {
     let since = asked
         .since
         .as_deref()
-        .map(|text| respond::ago(&plane, text));
+        .map(|text| respond::ago(&context, text));
     let since = since.transpose()?.unwrap_or(Micros(0));
-    let shadow = stored(&plane, &name).await?;
-    let reach = *plane.book.cluster.reach().borrow();
+    let shadow = stored(&context, &name).await?;
+    let reach = *context.audit_log.cluster.reach().borrow();
     if !reach.whole && reach.from > shadow.index {
-        return Err(AdminRefusal::BookPartial);
+        return Err(AdminApiError::AuditLogPartial);
     }
-    let turn = Arc::clone(&plane.readers).try_acquire_owned();
-    let turn = turn.map_err(|_| AdminRefusal::ReadersBusy)?;
-    audit::note_reading(&plane, &admin, format!("shadow={name}&since={}", since.0)).await;
-    let abandoned = plane.gate.health.stopping.child_token();
+    let turn = Arc::clone(&context.readers).try_acquire_owned();
+    let turn = turn.map_err(|_| AdminApiError::ReadersBusy)?;
+    audit::record_read_access(&context, &admin, format!("shadow={name}&since={}", since.0)).await;
+    let abandoned = context.gateway.health.stopping.child_token();
     let _until_answered = abandoned.clone().drop_guard();
-    let book = Arc::clone(&plane.book);
+    let audit_log = Arc::clone(&context.audit_log);
     let report = background::run("shadow", move || {
         let _turn = turn;
         let compiled = tollbook_policy::load(&shadow.text);
         let compiled =
             compiled.map_err(|_| std::io::Error::other("the shadow does not compile"))?;
-        compare(&book, (&shadow, &compiled), since, &abandoned)
+        compare(&audit_log, (&shadow, &compiled), since, &abandoned)
     });
     respond::object(
         StatusCode::OK,

@@ -13,44 +13,46 @@ use super::credentials::OwnerFilter;
 use super::guard::Actor;
 use super::operations::users;
 use super::operations::{KeysNeeded, policies, servers, sso};
-use super::problem::{self, AdminRefusal};
-use super::respond::Queried;
+use super::problem::{self, AdminApiError};
+use super::respond::QueryParams;
 use super::submit::{self, check_version};
-use super::{Plane, api, respond};
+use super::{AdminContext, api, respond};
 use crate::oauth::error::OAuthError;
 use crate::oauth::provider::Provider;
 use crate::oauth::rules::Rules;
 use crate::times::time;
 
-pub(super) async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let row = plane
+pub(super) async fn show(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let row = context
         .replica
         .read(|state| state.sign_in_rules().cloned())
         .ok_or(OAuthError::NoRules)?;
-    let shown = api::RulesInForce {
+    let shown = api::ActiveSsoRules {
         revision: row.revision,
-        redirect: plane.broker.url("/signed-in"),
-        rules: serde_json::from_str(&row.text).map_err(|_| AdminRefusal::Internal)?,
+        redirect: context.broker.url("/signed-in"),
+        rules: serde_json::from_str(&row.text).map_err(|_| AdminApiError::Internal)?,
     };
     respond::object(StatusCode::OK, &shown, Some(row.revision))
 }
 
 pub(super) async fn apply(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     request: Request,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let body = respond::body(
         request,
         limits::OAUTH_TEXT_BYTES,
-        plane.gate.deadlines().body,
+        context.gateway.deadlines().body,
     )
     .await?;
-    let broker = &plane.broker;
-    broker.people.url.as_ref().ok_or(AdminRefusal::PeopleOff)?;
-    let text = str::from_utf8(&body).map_err(|_| AdminRefusal::Utf8)?;
-    respond::catch_up(&plane).await?;
-    let (put, rules) = plane.replica.read(|state| {
+    let broker = &context.broker;
+    broker.sso.url.as_ref().ok_or(AdminApiError::SsoOff)?;
+    let text = str::from_utf8(&body).map_err(|_| AdminApiError::Utf8)?;
+    respond::catch_up(&context).await?;
+    let (put, rules) = context.replica.read(|state| {
         let (put, rules) = sso::put(state, &admin.0, text)?;
         let limits = rules
             .roles
@@ -63,20 +65,23 @@ pub(super) async fn apply(
         for rule in &rules.grants {
             policies::check_exists(state, &rule.policy)?;
         }
-        Ok::<_, AdminRefusal>((put, rules))
+        Ok::<_, AdminApiError>((put, rules))
     })?;
-    check_provider(&plane, rules).await?;
-    submit::create_keys(&plane, &admin, KeysNeeded::VAULT).await?;
+    check_provider(&context, rules).await?;
+    submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;
     let title = "change the SSO rules".to_owned();
-    problem::done(submit::commit(&plane, &admin, title, &put).await?)?;
-    plane.probe.wait_until_applied().await;
-    show(State(plane)).await
+    problem::done(submit::commit(&context, &admin, title, &put).await?)?;
+    context.probe.wait_until_applied().await;
+    show(State(context)).await
 }
 
 /// Contacts the provider only if it is new, so that rules can be changed while the current one is
 /// down.
-pub(super) async fn check_provider(plane: &Plane, rules: Rules) -> Result<(), AdminRefusal> {
-    let (broker, active) = (&plane.broker, plane.broker.provider());
+pub(super) async fn check_provider(
+    context: &AdminContext,
+    rules: Rules,
+) -> Result<(), AdminApiError> {
+    let (broker, active) = (&context.broker, context.broker.provider());
     if !active.is_ok_and(|old| old.rules.provider == rules.provider) {
         let provider = Provider::new(rules, 0, &broker.provider_fetcher);
         broker.provider_client(&provider).await?;
@@ -85,11 +90,11 @@ pub(super) async fn check_provider(plane: &Plane, rules: Rules) -> Result<(), Ad
 }
 
 pub(super) async fn list(
-    State(plane): State<Arc<Plane>>,
-    Queried(of): Queried<OwnerFilter>,
-) -> Result<Response, AdminRefusal> {
-    let now = respond::now(&plane);
-    let mut all: Vec<api::SignIn> = plane.replica.read(|state| {
+    State(context): State<Arc<AdminContext>>,
+    QueryParams(of): QueryParams<OwnerFilter>,
+) -> Result<Response, AdminApiError> {
+    let now = respond::now(&context);
+    let mut all: Vec<api::SignIn> = context.replica.read(|state| {
         let is_theirs = |one: &SignIn| {
             let both = state.grant(&one.grant).zip(of.owner.as_ref());
             both.is_some_and(|(grant, user)| state.is_owned_by(grant.owner.as_deref(), user))
@@ -104,37 +109,37 @@ pub(super) async fn list(
 }
 
 pub(super) async fn end(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(id): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
     let id = SignInId(
         id.as_bytes()
             .try_into()
-            .map_err(|_| AdminRefusal::SignInUnknown)?,
+            .map_err(|_| AdminApiError::SignInUnknown)?,
     );
-    let ended = plane
+    let ended = context
         .replica
         .read(|state| shown(state, state.sign_in(&id)?))
-        .ok_or(AdminRefusal::SignInUnknown)?;
+        .ok_or(AdminApiError::SignInUnknown)?;
     let end = OAuthCommand::End {
         actor: admin.0,
         id,
         why: SignInEnd::Asked,
     };
-    plane.replica.commit(&end.into()).await?;
-    plane.probe.wait_until_applied().await;
+    context.replica.commit(&end.into()).await?;
+    context.probe.wait_until_applied().await;
     respond::object(StatusCode::OK, &ended, None)
 }
 
 pub(super) async fn allow(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    check_version(&plane, OAUTH)?;
-    let name = plane
+) -> Result<Response, AdminApiError> {
+    check_version(&context, OAUTH)?;
+    let name = context
         .replica
         .read(|state| users::name_to_change(state, &name))?;
     let allow = OAuthCommand::OwnerAllow {
@@ -142,9 +147,9 @@ pub(super) async fn allow(
         owner: name.clone(),
     };
     let title = format!("allow user {name} to sign in");
-    let result = submit::commit(&plane, &admin, title, &allow.into()).await?;
+    let result = submit::commit(&context, &admin, title, &allow.into()).await?;
     if result == CommandResult::NotFound {
-        return Err(AdminRefusal::OwnerNotBarred { name });
+        return Err(AdminApiError::OwnerNotBarred { name });
     }
     let record = problem::recorded(result)?;
     respond::object(StatusCode::OK, &api::UserChanged { name, record }, None)

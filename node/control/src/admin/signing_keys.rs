@@ -12,16 +12,18 @@ use tollbook_state::command::{Command, SENDERS, VaultCommand, signing_key_name};
 
 use super::api::{SigningKey, SigningKeyRotation, SigningKeys};
 use super::guard::Actor;
-use super::problem::AdminRefusal;
+use super::problem::AdminApiError;
 use super::respond::JsonBody;
-use super::{Plane, grants, respond, submit};
+use super::{AdminContext, grants, respond, submit};
 use crate::times;
 
 /// Longer than common JWT libraries and proxies cache a JWKS.
 const OVERLAP_DEFAULT: &str = "15m";
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let signer = plane.gate.signer();
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let signer = context.gateway.signer();
     let keys = signer.schedule().into_iter().map(|key| SigningKey {
         id: signer.store.open(&key.name).map(|key| key.id().to_owned()),
         status: match key.phase {
@@ -33,7 +35,7 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
         .to_owned(),
         signs_from: times::time(key.from),
     });
-    let base = plane.gate.door.base_url.trim_end_matches('/');
+    let base = context.gateway.door.base_url.trim_end_matches('/');
     let all = SigningKeys {
         issuer: signer.issuer.to_string(),
         jwks_url: format!("{base}/.well-known/jwks.json"),
@@ -43,30 +45,32 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
 }
 
 pub(super) async fn rotate(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     JsonBody(rotation): JsonBody<SigningKeyRotation>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let text = rotation.overlap.as_deref().unwrap_or(OVERLAP_DEFAULT);
     let overlap_us = grants::overlap(Some(text))?;
-    submit::check_version(&plane, SENDERS)?;
+    submit::check_version(&context, SENDERS)?;
     let what = format!("rotate the signing key, with an overlap of {text}");
-    submit::action(&plane, &admin, what).await?;
-    replace(&plane, &admin, overlap_us).await?;
-    list(State(plane)).await
+    submit::action(&context, &admin, what).await?;
+    replace(&context, &admin, overlap_us).await?;
+    list(State(context)).await
 }
 
 /// Adds a key that signs after the overlap, and removes the keys that are no longer needed. Without
 /// an overlap, all previous keys are removed.
 pub(super) async fn replace(
-    plane: &Plane,
+    context: &AdminContext,
     admin: &Actor,
     overlap_us: u64,
-) -> Result<(), AdminRefusal> {
-    let old = plane.gate.signer().schedule();
-    let from = Micros(respond::now(plane).0.saturating_add(overlap_us));
-    let added = plane.vault.add_signing_key(&plane.members, &admin.0, from);
-    added.await.map_err(AdminRefusal::Vault)?;
+) -> Result<(), AdminApiError> {
+    let old = context.gateway.signer().schedule();
+    let from = Micros(respond::now(context).0.saturating_add(overlap_us));
+    let added = context
+        .vault
+        .add_signing_key(&context.members, &admin.0, from);
+    added.await.map_err(AdminApiError::Vault)?;
     for key in old
         .into_iter()
         .filter(|key| key.name != signing_key_name(from))
@@ -74,9 +78,9 @@ pub(super) async fn replace(
         if overlap_us == 0 || matches!(key.phase, KeyPhase::Pending | KeyPhase::Retired) {
             let (actor, name, owner) = (admin.0.clone(), key.name, None);
             let remove = Command::Vault(VaultCommand::CredentialRemove { actor, name, owner });
-            plane.replica.commit(&remove).await?;
+            context.replica.commit(&remove).await?;
         }
     }
-    plane.probe.wait_until_applied().await;
+    context.probe.wait_until_applied().await;
     Ok(())
 }

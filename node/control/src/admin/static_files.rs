@@ -7,7 +7,7 @@ use axum::routing::get;
 use http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, StatusCode};
 
-use super::problem::AdminRefusal;
+use super::problem::AdminApiError;
 
 const HEADERS: [(&str, &str); 6] = [
     (
@@ -56,7 +56,7 @@ pub(super) async fn own_access(asked: HeaderMap) -> Response {
     serve(&asked, "html", embedded!("me.html"))
 }
 
-async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, AdminRefusal> {
+async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, AdminApiError> {
     let text = match &*name {
         "verify.js" => embedded!(
             "verify/hashes.js",
@@ -70,7 +70,7 @@ async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, Ad
         ),
         _ => {
             let found = FILES.iter().find(|(known, _)| *known == name);
-            found.ok_or(AdminRefusal::PathUnknown)?.1
+            found.ok_or(AdminApiError::PathUnknown)?.1
         }
     };
     Ok(serve(

@@ -12,15 +12,15 @@ use tollbook_audit::hex;
 use tollbook_gate::tool_poll::survey;
 use tollbook_raft::CommitError;
 use tollbook_state::command::{
-    ChangeKind, ChangeSet, Command, ConsoleCommand, ProposedChange, SecondPerson,
+    ChangeKind, ChangeSet, Command, ConsoleCommand, ProposedChange, TwoPersonMode,
 };
 use tollbook_state::{ApprovalStatus, CommandResult, State, limits};
 
 use super::api::PendingChange;
 use super::guard::Actor;
 use super::operations::{KeysNeeded, checks, servers};
-use super::problem::{self, AdminRefusal};
-use super::{Plane, respond};
+use super::problem::{self, AdminApiError};
+use super::{AdminContext, respond};
 use crate::vault::rotate;
 
 /// A change request's ID has 10 hex digits, which distinguishes it from a call's, which has 6.
@@ -29,32 +29,32 @@ pub(super) const ID_BYTES: usize = 5;
 const TOOLS_WAIT: Duration = Duration::from_secs(3);
 const SURVEYS_AT_ONCE: usize = 16;
 
-/// Commits a command. If it needs approval, the error is [`AdminRefusal::Pending`].
+/// Commits a command. If it needs approval, the error is [`AdminApiError::Pending`].
 pub(super) async fn commit(
-    plane: &Plane,
+    context: &AdminContext,
     actor: &Actor,
     title: String,
     command: &Command,
-) -> Result<CommandResult, AdminRefusal> {
-    unless_approval_is_needed(plane, actor, title, std::slice::from_ref(command)).await?;
-    Ok(plane.replica.commit(command).await?)
+) -> Result<CommandResult, AdminApiError> {
+    unless_approval_is_needed(context, actor, title, std::slice::from_ref(command)).await?;
+    Ok(context.replica.commit(command).await?)
 }
 
 /// Succeeds if these commands may be committed now. Otherwise they become one approval request.
 pub(super) async fn unless_approval_is_needed(
-    plane: &Plane,
+    context: &AdminContext,
     actor: &Actor,
     mut title: String,
     commands: &[Command],
-) -> Result<(), AdminRefusal> {
+) -> Result<(), AdminApiError> {
     let waits = |state: &State| commands.iter().any(|one| state.needs_approval(one));
-    if !plane.replica.read(waits) {
+    if !context.replica.read(waits) {
         return Ok(());
     }
     title.truncate(title.floor_char_boundary(limits::TITLE_BYTES));
     let set = ChangeSet::new(actor.0.clone(), title, None, commands);
-    match propose(plane, ProposedChange::Set(set), ChangeKind::Change).await? {
-        (_, Some(request)) => Err(pending(plane, actor, request, "")),
+    match propose(context, ProposedChange::Set(set), ChangeKind::Change).await? {
+        (_, Some(request)) => Err(pending(context, actor, request, "")),
         // The mode was relaxed in between, so the set may have been applied at once.
         (result, None) => problem::done(result).and(Err(CommitError::Unknown.into())),
     }
@@ -62,23 +62,31 @@ pub(super) async fn unless_approval_is_needed(
 
 /// Succeeds if the actor may now do something that has no command, such as reading the recovery
 /// key. In the mode `everything`, this consumes an approval or requests one.
-pub(super) async fn action(plane: &Plane, actor: &Actor, what: String) -> Result<(), AdminRefusal> {
-    respond::catch_up(plane).await?;
-    if plane.replica.read(State::second_person) != SecondPerson::Everything {
+pub(super) async fn action(
+    context: &AdminContext,
+    actor: &Actor,
+    what: String,
+) -> Result<(), AdminApiError> {
+    respond::catch_up(context).await?;
+    if context.replica.read(State::two_person) != TwoPersonMode::Everything {
         return Ok(());
     }
     let action = ProposedChange::Action(actor.0.clone(), what);
-    match propose(plane, action, ChangeKind::Change).await? {
+    match propose(context, action, ChangeKind::Change).await? {
         (_, Some(request)) => {
             let next = "; then repeat this command within a day";
-            Err(pending(plane, actor, request, next))
+            Err(pending(context, actor, request, next))
         }
         (result, None) => problem::done(result),
     }
 }
 
-fn pending(plane: &Plane, actor: &Actor, request: String, next: &str) -> AdminRefusal {
-    let who = if plane.replica.read(|state| state.approvals_needed(&actor.0)) == 1 {
+fn pending(context: &AdminContext, actor: &Actor, request: String, next: &str) -> AdminApiError {
+    let who = if context
+        .replica
+        .read(|state| state.approvals_needed(&actor.0))
+        == 1
+    {
         "another approver"
     } else {
         "`admin.token` belongs to no user, so two approvers"
@@ -87,7 +95,7 @@ fn pending(plane: &Plane, actor: &Actor, request: String, next: &str) -> AdminRe
         "this change needs two-person approval; {who} must run `tollbook approval approve \
          {request}`{next}"
     );
-    AdminRefusal::Pending(Box::new(PendingChange {
+    AdminApiError::Pending(Box::new(PendingChange {
         request,
         detail,
         ..PendingChange::default()
@@ -97,65 +105,70 @@ fn pending(plane: &Plane, actor: &Actor, request: String, next: &str) -> AdminRe
 /// Proposes a change. Returns the result, and the request's ID if the change needs approval.
 /// Repeating a pending change reuses its request.
 pub(super) async fn propose(
-    plane: &Plane,
+    context: &AdminContext,
     change: ProposedChange,
     kind: ChangeKind,
-) -> Result<(CommandResult, Option<String>), AdminRefusal> {
+) -> Result<(CommandResult, Option<String>), AdminApiError> {
     let mut random = [0; ID_BYTES];
-    getrandom::fill(&mut random).map_err(|_| AdminRefusal::Random)?;
-    let id = plane.replica.read(|state| {
+    getrandom::fill(&mut random).map_err(|_| AdminApiError::Random)?;
+    let id = context.replica.read(|state| {
         let mut all = state.change_requests();
         let same = all.find(|one| one.status == ApprovalStatus::Waiting && one.change == change);
         same.map_or_else(|| hex(&random), |same| same.id.clone())
     });
     let command = Command::from(ConsoleCommand::Propose(id.clone(), change, kind));
-    check_version(plane, command.version())?;
-    let result = plane.replica.commit(&command).await?;
+    check_version(context, command.version())?;
+    let result = context.replica.commit(&command).await?;
     let waits = matches!(result, CommandResult::Recorded { .. });
     Ok((result, waits.then_some(id)))
 }
 
 /// After a change set: waits until all reachable nodes have it, and asks its servers for their
 /// tools.
-pub(super) async fn follow_up(plane: &Plane, commands: &[Command]) {
+pub(super) async fn follow_up(context: &AdminContext, commands: &[Command]) {
     let changed = commands.iter().filter_map(servers::put_by);
     let changed: Vec<_> = changed.map(|(put, _)| put.server).collect();
-    let gate = Arc::clone(&plane.gate);
-    let surveys = plane.gate.tasks.spawn(async move {
+    let gateway = Arc::clone(&context.gateway);
+    let surveys = context.gateway.tasks.spawn(async move {
         let each = stream::iter(changed).for_each_concurrent(SURVEYS_AT_ONCE, |server| {
-            let gate = &gate;
+            let gateway = &gateway;
             // A failure shows among the server's warnings.
-            async move { survey(gate, server).await.map(drop).unwrap_or_default() }
+            async move { survey(gateway, server).await.map(drop).unwrap_or_default() }
         });
         each.await;
     });
     drop(tokio::time::timeout(TOOLS_WAIT, surveys).await);
-    plane.probe.wait_until_applied().await;
+    context.probe.wait_until_applied().await;
 }
 
 /// Creates the keys that a change needs, unless they exist.
 pub(super) async fn create_keys(
-    plane: &Plane,
+    context: &AdminContext,
     actor: &Actor,
     needed: KeysNeeded,
-) -> Result<(), AdminRefusal> {
+) -> Result<(), AdminApiError> {
     if needed.payloads {
-        let begun = plane.vault.begin_payloads(&plane.members, &actor.0).await;
-        begun.map_err(AdminRefusal::Vault)?;
+        let begun = context
+            .vault
+            .begin_payloads(&context.members, &actor.0)
+            .await;
+        begun.map_err(AdminApiError::Vault)?;
     }
-    let is_missing = || plane.replica.read(|state| state.vault().is_none());
+    let is_missing = || context.replica.read(|state| state.vault().is_none());
     if needed.vault
         && is_missing()
-        && let Err(error) = rotate(&plane.vault, &plane.members, actor.0.clone(), false).await
+        && let Err(error) = rotate(&context.vault, &context.members, actor.0.clone(), false).await
         // Another request may have created them meanwhile.
         && is_missing()
     {
-        return Err(AdminRefusal::Vault(error));
+        return Err(AdminApiError::Vault(error));
     }
     Ok(())
 }
 
 /// Rejects a request that needs a newer cluster version.
-pub(super) fn check_version(plane: &Plane, version: u16) -> Result<(), AdminRefusal> {
-    plane.replica.read(|state| checks::version(state, version))
+pub(super) fn check_version(context: &AdminContext, version: u16) -> Result<(), AdminApiError> {
+    context
+        .replica
+        .read(|state| checks::version(state, version))
 }

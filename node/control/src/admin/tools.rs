@@ -22,10 +22,10 @@ use super::api::{
 };
 use super::guard::Actor;
 use super::operations::servers::find;
-use super::problem::{self, AdminRefusal};
-use super::respond::{JsonBody, Queried};
+use super::problem::{self, AdminApiError};
+use super::respond::{JsonBody, QueryParams};
 use super::submit::{self, check_version};
-use super::{Plane, respond, servers};
+use super::{AdminContext, respond, servers};
 use crate::times;
 
 /// The shortest hash prefix that selects a definition: as many digits as `tollbook server tools`
@@ -33,11 +33,11 @@ use crate::times;
 const HASH_DIGITS_MIN: usize = 12;
 
 pub(super) async fn list(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let mut listed = plane.replica.read(|state| {
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let mut listed = context.replica.read(|state| {
         find(state, &name).map(|server| ServerTools {
             server: server.name.clone(),
             on_change: state.inventory(server.id).on_change,
@@ -46,8 +46,8 @@ pub(super) async fn list(
                 .tools_of(server.id)
                 .filter_map(|tool| shown(state, tool))
                 .collect(),
-            warnings: plane
-                .gate
+            warnings: context
+                .gateway
                 .health
                 .list_failure(server)
                 .into_iter()
@@ -73,20 +73,21 @@ pub(super) async fn list(
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct RecommendationWanted {
+#[schemars(rename = "RecommendationWanted")]
+pub(super) struct RecommendationParams {
     /// Deny every tool that changes something.
     #[serde(default)]
     read_only: bool,
 }
 
 pub(super) async fn recommendation(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
-    Queried(asked): Queried<RecommendationWanted>,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
+    QueryParams(asked): QueryParams<RecommendationParams>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
     let (mut accepted, mut quarantined) = (Vec::new(), Vec::new());
-    plane.replica.read(|state| {
+    context.replica.read(|state| {
         for tool in state.tools_of(find(state, &name)?.id) {
             let before = accepted.len();
             accepted.extend(
@@ -96,10 +97,10 @@ pub(super) async fn recommendation(
             );
             quarantined.extend((accepted.len() == before).then(|| tool.name.clone()));
         }
-        Ok::<_, AdminRefusal>(())
+        Ok::<_, AdminApiError>(())
     })?;
     if accepted.is_empty() {
-        return Err(AdminRefusal::NoAcceptedTools { name });
+        return Err(AdminApiError::NoAcceptedTools { name });
     }
     let recommendation = respond::blocking(move || {
         let tools = accepted
@@ -119,33 +120,33 @@ pub(super) async fn recommendation(
 }
 
 pub(super) async fn accept(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     JsonBody(asked): JsonBody<Acceptance>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     let is_by_tool = asked.definitions.is_empty();
     check_version(
-        &plane,
+        &context,
         if is_by_tool {
             TOOL_CONTROL
         } else {
             TOOL_VARIANTS
         },
     )?;
-    respond::catch_up(&plane).await?;
-    let command = plane.replica.read(|state| {
+    respond::catch_up(&context).await?;
+    let command = context.replica.read(|state| {
         let server = find(state, &name)?.id;
         let hash = state.inventory_hash(server);
         if !hex(&hash).eq_ignore_ascii_case(&asked.hash) {
-            return Err(AdminRefusal::ToolsChanged);
+            return Err(AdminApiError::ToolsChanged);
         }
         if let Some(name) = asked
             .tools
             .iter()
             .find(|tool| state.tool(server, tool).is_none())
         {
-            return Err(AdminRefusal::ToolUnknown { name: name.clone() });
+            return Err(AdminApiError::ToolUnknown { name: name.clone() });
         }
         if !is_by_tool {
             return Ok(ToolCommand::AcceptDefinitions {
@@ -163,42 +164,42 @@ pub(super) async fn accept(
         })
     })?;
     let result = submit::commit(
-        &plane,
+        &context,
         &admin,
         format!("accept tools of {name}"),
         &command.into(),
     )
     .await?;
     if matches!(result, CommandResult::Stale | CommandResult::NotFound) {
-        return Err(AdminRefusal::ToolsChanged);
+        return Err(AdminApiError::ToolsChanged);
     }
     problem::recorded(result)?;
-    plane.probe.wait_until_applied().await;
-    list(State(plane), Path(name)).await
+    context.probe.wait_until_applied().await;
+    list(State(context), Path(name)).await
 }
 
 pub(super) async fn reject(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     JsonBody(asked): JsonBody<ToolRejection>,
-) -> Result<Response, AdminRefusal> {
-    check_version(&plane, ANNOTATIONS)?;
-    respond::catch_up(&plane).await?;
+) -> Result<Response, AdminApiError> {
+    check_version(&context, ANNOTATIONS)?;
+    respond::catch_up(&context).await?;
     let command = AdminCommand::ToolReject {
         actor: admin.0.clone(),
-        server: plane
+        server: context
             .replica
             .read(|state| find(state, &name).map(|server| server.id))?,
-        hash: unhex(&asked.definition).ok_or(AdminRefusal::ToolsChanged)?,
+        hash: unhex(&asked.definition).ok_or(AdminApiError::ToolsChanged)?,
     };
     let title = format!("reject a tool of {name}");
-    let result = submit::commit(&plane, &admin, title, &command.into()).await?;
+    let result = submit::commit(&context, &admin, title, &command.into()).await?;
     if result == CommandResult::NotFound {
-        return Err(AdminRefusal::ToolsChanged);
+        return Err(AdminApiError::ToolsChanged);
     }
     problem::recorded(result)?;
-    list(State(plane), Path(name)).await
+    list(State(context), Path(name)).await
 }
 
 /// The definitions that are selected by hash, plus all quarantined definitions of the named tools.
@@ -206,7 +207,7 @@ fn named_definitions(
     state: &ClusterState,
     server: ServerId,
     asked: &Acceptance,
-) -> Result<Vec<[u8; 32]>, AdminRefusal> {
+) -> Result<Vec<[u8; 32]>, AdminApiError> {
     let all = state
         .tools_of(server)
         .flat_map(|tool| state.definitions_of(tool));
@@ -227,7 +228,7 @@ fn named_definitions(
         // prefix.
         match (found.next(), found.next()) {
             (Some((_, hash)), None) if digits.len() >= HASH_DIGITS_MIN => named.insert(*hash),
-            _ => return Err(AdminRefusal::ToolUnknown { name: digits }),
+            _ => return Err(AdminApiError::ToolUnknown { name: digits }),
         };
     }
     Ok(named.into_iter().collect())

@@ -12,22 +12,22 @@ use tollbook_policy::{Counters, Pin, TracedStep, TracedValue, Truth};
 use super::api::{CallTrace, CallTraceStep, TraceRequest};
 use super::guard::Actor;
 use super::operations::{checks, policies};
-use super::problem::AdminRefusal;
+use super::problem::AdminApiError;
 use super::respond::JsonBody;
-use super::{Plane, respond};
+use super::{AdminContext, respond};
 
 pub(super) async fn trace(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     JsonBody(asked): JsonBody<TraceRequest>,
-) -> Result<Response, AdminRefusal> {
+) -> Result<Response, AdminApiError> {
     checks::name("policy", &name)?;
-    let labels = plane.gate.labels_beside(&name).await;
+    let labels = context.gateway.labels_of_other_policies(&name).await;
     let traced = respond::blocking(move || {
         let (_, policy) =
             policies::compile(&admin.0, &name, &asked.policy, &|one| labels.contains(one))?;
-        let invalid = AdminRefusal::Arguments;
+        let invalid = AdminApiError::Arguments;
         let json =
             parse(asked.arguments, &ProfileLimits::CALL).map_err(|it| invalid(it.to_string()))?;
         if json.root().kind() != Kind::Object {

@@ -14,9 +14,9 @@ use tollbook_state::limits::WEEK_US;
 use tollbook_state::{Grant, State as ClusterState};
 
 use super::api::{GrantUsage, LimitUsage, UsagePage};
-use super::problem::AdminRefusal;
-use super::respond::Queried;
-use super::{Plane, grants, respond};
+use super::problem::AdminApiError;
+use super::respond::QueryParams;
+use super::{AdminContext, grants, respond};
 
 const PAGE: usize = 100;
 /// The number of grants to scan before releasing the state's read lock.
@@ -24,7 +24,8 @@ const TURN: usize = 64;
 
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct UsageWanted {
+#[schemars(rename = "UsageWanted")]
+pub(super) struct UsageParams {
     /// A part of the name, the owner or the policy, in any letter case.
     find: String,
     after: String,
@@ -33,18 +34,18 @@ pub(super) struct UsageWanted {
 }
 
 pub(super) async fn list(
-    State(plane): State<Arc<Plane>>,
-    Queried(asked): Queried<UsageWanted>,
-) -> Result<Response, AdminRefusal> {
+    State(context): State<Arc<AdminContext>>,
+    QueryParams(asked): QueryParams<UsageParams>,
+) -> Result<Response, AdminApiError> {
     respond::object(
         StatusCode::OK,
-        &respond::blocking(move || page(&plane, asked)).await?,
+        &respond::blocking(move || page(&context, asked)).await?,
         None,
     )
 }
 
-fn page(plane: &Plane, asked: UsageWanted) -> UsagePage {
-    let (now, find) = (respond::now(plane), asked.find.to_lowercase());
+fn page(context: &AdminContext, asked: UsageParams) -> UsagePage {
+    let (now, find) = (respond::now(context), asked.find.to_lowercase());
     let is_found = |grant: &Grant| {
         [&grant.label]
             .into_iter()
@@ -59,19 +60,19 @@ fn page(plane: &Plane, asked: UsageWanted) -> UsagePage {
     while page.grants.len() < PAGE
         && let Some(after) = page.after.take()
     {
-        plane.replica.read(|state| {
+        context.replica.read(|state| {
             for grant in state
                 .grants_after(&after)
                 .take(TURN.min(PAGE - page.grants.len()))
             {
                 page.after = Some(grant.label.clone());
                 if is_found(grant) && (!asked.attention || needs_attention(state, grant, now)) {
-                    page.grants.push(shown(plane, state, grant, now));
+                    page.grants.push(shown(context, state, grant, now));
                 }
             }
         });
     }
-    let counts = plane.console.counts.lock();
+    let counts = context.console.counts.lock();
     for one in &mut page.grants {
         one.last_used = counts.last_used.get(&one.grant.id).copied();
     }
@@ -87,7 +88,12 @@ fn needs_attention(state: &ClusterState, grant: &Grant, now: Micros) -> bool {
             .any(|(limit, used)| used * 5 > limit.max * 4)
 }
 
-pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant, now: Micros) -> GrantUsage {
+pub(super) fn shown(
+    context: &AdminContext,
+    state: &ClusterState,
+    grant: &Grant,
+    now: Micros,
+) -> GrantUsage {
     let limits = state.usage(grant, now).map(|(limit, used)| {
         let window = match limit.window {
             Window::Minute => "minute",
@@ -107,7 +113,7 @@ pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant, now: Mic
     limits.sort();
     limits.dedup();
     GrantUsage {
-        grant: grants::shown(plane, state, grant),
+        grant: grants::shown(context, state, grant),
         is_of_sign_ins: grant.is_of_sign_ins(),
         last_used: None,
         limits,

@@ -8,7 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_state::command::{
-    Account, AdminCommand, CHANGE_SETS, Command, Micros, Person, User, VAULT, VaultCommand,
+    Account, AdminCommand, CHANGE_SETS, Command, Micros, SsoUser, User, VAULT, VaultCommand,
 };
 use tollbook_state::{CommandResult, State as ClusterState, UserKey, server_tokens};
 
@@ -16,13 +16,15 @@ use super::api::{self, Owner, OwnerRemoved, UserChanged, UserRename, UserSummary
 use super::credentials::{all, shown};
 use super::guard::Actor;
 use super::operations::{roles, users};
-use super::problem::{self, AdminRefusal};
+use super::problem::{self, AdminApiError};
 use super::respond::JsonBody;
 use super::submit::{self, check_version};
-use super::{Plane, grants, respond};
+use super::{AdminContext, grants, respond};
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    let users = respond::blocking(move || plane.replica.read(summaries)).await?;
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let users = respond::blocking(move || context.replica.read(summaries)).await?;
     respond::object(StatusCode::OK, &users, None)
 }
 
@@ -30,7 +32,7 @@ fn summaries(state: &ClusterState) -> Vec<UserSummary> {
     // Two SSO accounts from an early release may differ only in letter case.
     let mut users = BTreeMap::<_, UserSummary>::new();
     let mut count = |name: &str, add: &dyn Fn(&mut UserSummary)| {
-        let account = state.person(name).map(|person| person.owner.as_str());
+        let account = state.sso_user(name).map(|user| user.owner.as_str());
         let new = || UserSummary {
             id: state.select_user(name).ok().map(|user| user.id.to_string()),
             name: account.unwrap_or(name).to_owned(),
@@ -40,13 +42,13 @@ fn summaries(state: &ClusterState) -> Vec<UserSummary> {
             .entry((UserKey::of(name), account))
             .or_insert_with(new));
     };
-    for person in state.people() {
-        count(&person.owner, &|user| {
-            (user.sso, user.removed) = (person.subject.is_some(), person.removed);
+    for sso_user in state.sso_users() {
+        count(&sso_user.owner, &|user| {
+            (user.sso, user.removed) = (sso_user.subject.is_some(), sso_user.removed);
         });
     }
     for staff in state.staff() {
-        count(&staff.person, &|user| user.role = Some(staff.role));
+        count(&staff.user, &|user| user.role = Some(staff.role));
     }
     for owner in state.grants_after("").filter_map(|one| one.owner.as_ref()) {
         count(owner, &|user| user.grants += 1);
@@ -58,19 +60,19 @@ fn summaries(state: &ClusterState) -> Vec<UserSummary> {
 }
 
 pub(super) async fn rename(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(from): Path<String>,
     JsonBody(UserRename { name }): JsonBody<UserRename>,
-) -> Result<Response, AdminRefusal> {
-    check_version(&plane, CHANGE_SETS)?;
-    respond::catch_up(&plane).await?;
-    let from = plane
+) -> Result<Response, AdminApiError> {
+    check_version(&context, CHANGE_SETS)?;
+    respond::catch_up(&context).await?;
+    let from = context
         .replica
         .read(|state| users::name_to_change(state, &from))?;
-    let unknown = || AdminRefusal::OwnerUnknown { name: from.clone() };
-    let taken = || AdminRefusal::UserNameTaken { name: name.clone() };
-    plane.replica.read(|state| {
+    let unknown = || AdminApiError::OwnerUnknown { name: from.clone() };
+    let taken = || AdminApiError::UserNameTaken { name: name.clone() };
+    context.replica.read(|state| {
         roles::check_name(state, &name)?;
         if !state.knows_user(&from) {
             Err(unknown())
@@ -86,24 +88,24 @@ pub(super) async fn rename(
         to: name.clone(),
     };
     let title = format!("rename user {from} to {name}");
-    let result = submit::commit(&plane, &admin, title, &rename.into()).await?;
+    let result = submit::commit(&context, &admin, title, &rename.into()).await?;
     if result == CommandResult::NotFound {
         return Err(unknown());
     } else if matches!(result, CommandResult::Conflict { .. }) {
         return Err(taken());
     }
     let record = problem::recorded(result)?;
-    plane.probe.wait_until_applied().await;
+    context.probe.wait_until_applied().await;
     respond::object(StatusCode::OK, &UserChanged { name, record }, None)
 }
 
 /// A user's grants and credentials.
 pub(super) async fn show(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let now = respond::now(&plane);
-    let owner = plane.replica.read(|state| {
+) -> Result<Response, AdminApiError> {
+    let now = respond::now(&context);
+    let owner = context.replica.read(|state| {
         let stored = users::stored_name(state, &name)?;
         let (stored, user) = (stored.as_deref(), state.select_user(&name).ok());
         let theirs = |owner: Option<&str>| stored.is_some_and(|it| state.is_owned_by(owner, it));
@@ -114,12 +116,12 @@ pub(super) async fn show(
                     Some((user, history)) => history.user == Some(user.id),
                     None => theirs(grant.owner.as_deref()),
                 });
-        let grants = grants.map(|grant| grants::shown(&plane, state, grant));
+        let grants = grants.map(|grant| grants::shown(&context, state, grant));
         let credentials = all(state).filter(|one| theirs(one.owner.as_deref()));
         let name = stored.or_else(|| user.map(User::name)).unwrap_or_default();
         let names = user.into_iter().flat_map(User::all_names);
         let others = names.filter(|other| !UserKey::matches(other, name));
-        Ok::<_, AdminRefusal>(Owner {
+        Ok::<_, AdminApiError>(Owner {
             id: user.map(|user| user.id.to_string()),
             name: name.to_owned(),
             former_names: others.map(str::to_owned).collect(),
@@ -129,9 +131,9 @@ pub(super) async fn show(
                 stored.and_then(|it| state.account_named(it)).as_ref(),
                 now,
             ),
-            role: stored.and_then(|it| Some(state.staff_member(it)?.role)),
+            role: stored.and_then(|it| Some(state.role_assignment_of(it)?.role)),
             credentials: credentials.map(shown).collect(),
-            account: stored.and_then(|it| Some(account(state, state.person(it)?))),
+            account: stored.and_then(|it| Some(account(state, state.sso_user(it)?))),
         })
     })?;
     if owner.id.is_none()
@@ -141,23 +143,23 @@ pub(super) async fn show(
         && owner.seen.is_empty()
         && owner.role.is_none()
     {
-        return Err(AdminRefusal::OwnerUnknown { name });
+        return Err(AdminApiError::OwnerUnknown { name });
     }
     respond::object(StatusCode::OK, &owner, None)
 }
 
 /// Offboards a user. After the record that it responds with, no call of theirs is admitted.
 pub(super) async fn remove(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    check_version(&plane, VAULT)?;
-    respond::catch_up(&plane).await?;
-    let name = plane
+) -> Result<Response, AdminApiError> {
+    check_version(&context, VAULT)?;
+    respond::catch_up(&context).await?;
+    let name = context
         .replica
         .read(|state| users::name_to_change(state, &name))?;
-    let names = plane
+    let names = context
         .replica
         .read(|state| Some(state.user_named(&name)?.names.clone()));
     let names = names.unwrap_or_else(|| vec![name.clone()]);
@@ -173,25 +175,29 @@ pub(super) async fn remove(
                 .count(),
         )
     };
-    let (grants, credentials) = plane.replica.read(|state| count(state, &names));
-    let has_account = plane.replica.read(|state| {
-        state.person(&name).is_some_and(|known| !known.removed)
-            || state.staff_member(&name).is_some()
+    let (grants, credentials) = context.replica.read(|state| count(state, &names));
+    let has_account = context.replica.read(|state| {
+        state.sso_user(&name).is_some_and(|known| !known.removed)
+            || state.role_assignment_of(&name).is_some()
     });
     if grants + credentials == 0 && !has_account {
-        return Err(AdminRefusal::OwnerUnknown { name });
+        return Err(AdminApiError::OwnerUnknown { name });
     }
-    let tokens = Vec::from_iter(names.iter().flat_map(|it| plane.broker.tokens_of_owner(it)));
+    let tokens = Vec::from_iter(
+        names
+            .iter()
+            .flat_map(|it| context.broker.tokens_of_owner(it)),
+    );
     let remove = |owner: &String| {
         let (actor, owner) = (admin.0.clone(), owner.clone());
-        plane
+        context
             .replica
             .commit(&Command::Vault(VaultCommand::OwnerRemove { actor, owner }))
     };
     // One entry revokes all grants unless the user has thousands, so repeat until none is left.
     let mut record = problem::recorded(remove(&name).await?)?;
     for name in &names {
-        while plane
+        while context
             .replica
             .read(|state| count(state, std::slice::from_ref(name)))
             .0
@@ -200,29 +206,29 @@ pub(super) async fn remove(
             record = problem::recorded(remove(name).await?)?;
         }
     }
-    let not_yet = plane.probe.wait_until_applied().await;
+    let not_yet = context.probe.wait_until_applied().await;
     let removed = OwnerRemoved {
         name,
         grants,
         credentials,
         record,
         not_yet,
-        not_revoked: plane.broker.revoke(tokens).await,
+        not_revoked: context.broker.revoke(tokens).await,
     };
     respond::object(StatusCode::OK, &removed, None)
 }
 
-fn account(state: &ClusterState, person: &Person) -> api::OwnerAccount {
+fn account(state: &ClusterState, user: &SsoUser) -> api::OwnerAccount {
     let servers = state.connectors().map(|connector| connector.server);
     let theirs = servers.filter(|server| {
         state
-            .credential(Some(&person.owner), &server_tokens(server))
+            .credential(Some(&user.owner), &server_tokens(server))
             .is_some()
     });
     api::OwnerAccount {
-        subject: person.subject.as_ref().map(|subject| subject.id.clone()),
-        groups: person.groups.clone(),
-        removed: person.removed,
+        subject: user.subject.as_ref().map(|subject| subject.id.clone()),
+        groups: user.groups.clone(),
+        removed: user.removed,
         connected: theirs
             .filter_map(|id| Some(state.server(&id)?.name.clone()))
             .collect(),
@@ -237,7 +243,7 @@ pub(super) fn seen(
 ) -> BTreeMap<String, u64> {
     let sums = account
         .into_iter()
-        .flat_map(|account| state.seen_by(account, now));
+        .flat_map(|account| state.label_totals(account, now));
     sums.map(|(label, bytes)| (label.to_owned(), bytes))
         .collect()
 }

@@ -17,11 +17,11 @@ use tollbook_audit::note::VerifierKey;
 use tollbook_audit::trust;
 use tollbook_raft::{ClusterView, CosignOptions, LinkError, NodeId, cosigner};
 use tollbook_state::command::{Command, EVIDENCE};
-use tollbook_state::{CommandResult, MemberRole, Pruned, Sealed, State};
+use tollbook_state::{CommandResult, MemberRole, Pruned, State, TreeHead};
 
-use crate::audit_log::Book;
+use crate::audit_log::AuditLog;
 use crate::background;
-use crate::cluster::rpc::{self, Asks};
+use crate::cluster::rpc::{self, PeerHandlerRegistry};
 use crate::dir::DirError;
 
 /// The minimum interval between checkpoints, except after a change of leader or members.
@@ -39,7 +39,7 @@ const CHECKPOINT_KEPT_WITHIN: Duration = Duration::from_secs(10);
 
 /// While this node is the leader, commits a `seal` record once a second if there are new records,
 /// and immediately after it becomes the leader or the members change. Runs until the node stops.
-pub(crate) async fn seal_regularly(book: Arc<Book>) {
+pub(crate) async fn seal_regularly(audit_log: Arc<AuditLog>) {
     let mut waited = Duration::ZERO;
     let mut before = None;
     loop {
@@ -47,25 +47,26 @@ pub(crate) async fn seal_regularly(book: Arc<Book>) {
             () = tokio::time::sleep(LEADER_CHECK_EVERY) => {
                 waited = waited.saturating_add(LEADER_CHECK_EVERY);
             }
-            () = book.gate.health.stopping.cancelled() => return,
+            () = audit_log.gateway.health.stopping.cancelled() => return,
         }
-        let status = book.cluster.status();
-        let led = (status.leads).then(|| (status.term, book.cluster.read(State::config_epoch)));
+        let status = audit_log.cluster.status();
+        let led =
+            (status.leads).then(|| (status.term, audit_log.cluster.read(State::config_epoch)));
         if waited >= CHECKPOINT_EVERY || led != before {
             waited = Duration::ZERO;
             before = led;
-            count_records(&book).await;
-            write_baseline(&book).await;
-            seal(&book).await;
+            count_records(&audit_log).await;
+            write_baseline(&audit_log).await;
+            seal(&audit_log).await;
         }
     }
 }
 
 /// Once a day, records how many audit records each grant has.
-async fn count_records(book: &Book) {
+async fn count_records(audit_log: &AuditLog) {
     let due = |state: &State| state.version() >= EVIDENCE && state.census_is_due();
-    while book.cluster.status().leads && book.cluster.read(due) {
-        if let Err(error) = book.cluster.commit(&Command::Census).await {
+    while audit_log.cluster.status().leads && audit_log.cluster.read(due) {
+        if let Err(error) = audit_log.cluster.commit(&Command::Census).await {
             tracing::warn!(%error, "cannot commit the per-grant record counts");
             return;
         }
@@ -73,12 +74,12 @@ async fn count_records(book: &Book) {
 }
 
 /// Continues an unfinished baseline, but not for so long that checkpoints are delayed.
-async fn write_baseline(book: &Book) {
+async fn write_baseline(audit_log: &AuditLog) {
     for _ in 0..BASELINE_ENTRIES_AT_ONCE {
-        if !book.cluster.status().leads || !book.cluster.read(State::baseline_is_due) {
+        if !audit_log.cluster.status().leads || !audit_log.cluster.read(State::baseline_is_due) {
             return;
         }
-        if let Err(error) = book.cluster.commit(&Command::Baseline).await {
+        if let Err(error) = audit_log.cluster.commit(&Command::Baseline).await {
             tracing::warn!(%error, "cannot commit a part of the audit log's baseline");
             return;
         }
@@ -87,52 +88,52 @@ async fn write_baseline(book: &Book) {
 
 /// Starts the cosigner, which runs until the node has shut down.
 pub(crate) fn cosign(
-    book: &Arc<Book>,
-    asks: &Asks,
+    audit_log: &Arc<AuditLog>,
+    asks: &PeerHandlerRegistry,
     background: &TaskTracker,
 ) -> Result<(), DirError> {
     let (offer, sealed) = watch::channel(None);
-    let (seen, failing) = (Arc::clone(&book.cluster), Arc::clone(book));
-    let clock = book.identity.clock;
-    let diverged = book.identity.dir.divergence();
+    let (seen, failing) = (Arc::clone(&audit_log.cluster), Arc::clone(audit_log));
+    let clock = audit_log.identity.clock;
+    let diverged = audit_log.identity.dir.divergence();
     let (cosigner, run) = cosigner(CosignOptions {
-        node: NodeId::from(book.identity.config.node.id),
-        log_key: Arc::clone(&book.identity.log_key),
-        node_key: Arc::new(book.identity.dir.node_key()?),
-        notebook: Arc::new(book.identity.dir.clone()),
+        node: NodeId::from(audit_log.identity.config.node.id),
+        log_key: Arc::clone(&audit_log.identity.log_key),
+        node_key: Arc::new(audit_log.identity.dir.node_key()?),
+        notebook: Arc::new(audit_log.identity.dir.clone()),
         clock: Arc::new(move || clock.wall()),
         sealed,
-        reach: book.cluster.reach(),
+        reach: audit_log.cluster.reach(),
         view: Arc::new(move || ClusterView::of(&seen.status())),
-        ask: way(book),
-        kept: book.identity.dir.newest_note()?,
+        ask: way(audit_log),
+        kept: audit_log.identity.dir.newest_note()?,
         // A node that has diverged does not start.
         diverged: false,
         on_diverged: Arc::new(move |_| {
             let path = diverged.clone();
-            failing.gate.health.fail(&DirError::Diverged { path });
+            failing.gateway.health.fail(&DirError::Diverged { path });
         }),
     });
     let kept = cosigner.kept();
     let answer = move |from, message| cosigner.answer(from, &message);
     asks.bind(rpc::COSIGNER, Arc::new(answer));
-    background.spawn(offer_sealed(Arc::clone(book), offer));
-    background.spawn(tell_kept(Arc::clone(book), kept));
-    background.spawn(write_tiles(Arc::clone(book)));
-    let book = Arc::clone(book);
+    background.spawn(offer_sealed(Arc::clone(audit_log), offer));
+    background.spawn(tell_kept(Arc::clone(audit_log), kept));
+    background.spawn(write_tiles(Arc::clone(audit_log)));
+    let audit_log = Arc::clone(audit_log);
     background.spawn(async move {
         // Fail the node: a cosigner that cannot store what it has signed must not sign anything
         // else.
         if let Err(error) = run.await {
-            book.gate.health.fail(&error);
+            audit_log.gateway.health.fail(&error);
         }
     });
     Ok(())
 }
 
 /// The cosigner's transport to the other nodes.
-fn way(book: &Book) -> tollbook_raft::AskPeer {
-    let cluster = Arc::clone(&book.cluster);
+fn way(audit_log: &AuditLog) -> tollbook_raft::AskPeer {
+    let cluster = Arc::clone(&audit_log.cluster);
     Arc::new(move |to, message, within| {
         let cluster = Arc::clone(&cluster);
         Box::pin(async move {
@@ -148,8 +149,8 @@ fn way(book: &Book) -> tollbook_raft::AskPeer {
 }
 
 /// Passes each new tree head to the cosigner for signing, until the node has shut down.
-async fn offer_sealed(book: Arc<Book>, offer: watch::Sender<Option<Sealed>>) {
-    let mut sealed = book.cluster.sealed();
+async fn offer_sealed(audit_log: Arc<AuditLog>, offer: watch::Sender<Option<TreeHead>>) {
+    let mut sealed = audit_log.cluster.sealed();
     loop {
         let newest = sealed.borrow_and_update().clone();
         if newest.is_some() {
@@ -157,16 +158,16 @@ async fn offer_sealed(book: Arc<Book>, offer: watch::Sender<Option<Sealed>>) {
         }
         tokio::select! {
             changed = sealed.changed() => if changed.is_err() { return },
-            () = book.ended.cancelled() => return,
+            () = audit_log.ended.cancelled() => return,
         }
     }
 }
 
 /// Publishes the size of each stored checkpoint, until the cosigner stops.
-async fn tell_kept(book: Arc<Book>, mut kept: watch::Receiver<u64>) {
+async fn tell_kept(audit_log: Arc<AuditLog>, mut kept: watch::Receiver<u64>) {
     loop {
         let size = *kept.borrow_and_update();
-        book.signed.send_replace(size);
+        audit_log.signed.send_replace(size);
         if kept.changed().await.is_err() {
             return;
         }
@@ -175,15 +176,15 @@ async fn tell_kept(book: Arc<Book>, mut kept: watch::Receiver<u64>) {
 
 /// Writes the audit log's tiles up to each stored checkpoint, until the node has shut down. Tiles
 /// are derived from the audit log, so a failure is harmless: the next checkpoint retries.
-async fn write_tiles(book: Arc<Book>) {
-    let mut signed = book.signed.subscribe();
+async fn write_tiles(audit_log: Arc<AuditLog>) {
+    let mut signed = audit_log.signed.subscribe();
     let (mut tiles, mut reached) = (None, 0);
     loop {
         let size = *signed.borrow_and_update();
         // Skip this while the node's audit log has gaps.
-        if book.cluster.reach().borrow().whole {
-            let log = book.identity.dir.log();
-            let pruned = book.cluster.read(|state| state.pruned().cloned());
+        if audit_log.cluster.reach().borrow().whole {
+            let log = audit_log.identity.dir.log();
+            let pruned = audit_log.cluster.read(|state| state.pruned().cloned());
             let extend = move || extend_tiles(tiles, &log, size, pruned);
             let extended = if size.saturating_sub(reached) > TILES_BEHIND_MAX {
                 let extended = tokio::task::spawn_blocking(extend).await;
@@ -208,12 +209,12 @@ async fn write_tiles(book: Arc<Book>) {
             tiles = None;
         }
         reached = tiles.as_ref().map_or(0, TileWriter::size);
-        if goes_on && !book.ended.is_cancelled() {
+        if goes_on && !audit_log.ended.is_cancelled() {
             continue;
         }
         tokio::select! {
             changed = signed.changed() => if changed.is_err() { return },
-            () = book.ended.cancelled() => return,
+            () = audit_log.ended.cancelled() => return,
         }
     }
 }
@@ -243,11 +244,11 @@ fn open_tiles(log: &Path, pruned: Option<Pruned>) -> io::Result<TileWriter> {
 
 /// On the leader, commits a `seal` record over any new records and waits until the checkpoint is
 /// stored. Called at startup and at graceful shutdown.
-pub(crate) async fn make(book: &Book) {
-    let Some(size) = seal(book).await else {
+pub(crate) async fn make(audit_log: &AuditLog) {
+    let Some(size) = seal(audit_log).await else {
         return;
     };
-    let mut signed = book.signed.subscribe();
+    let mut signed = audit_log.signed.subscribe();
     let kept = signed.wait_for(|signed| *signed >= size);
     if tokio::time::timeout(CHECKPOINT_KEPT_WITHIN, kept)
         .await
@@ -260,22 +261,23 @@ pub(crate) async fn make(book: &Book) {
     }
 }
 
-async fn seal(book: &Book) -> Option<u64> {
-    if !book.cluster.status().leads {
+async fn seal(audit_log: &AuditLog) -> Option<u64> {
+    if !audit_log.cluster.status().leads {
         return None;
     }
-    let due = book
+    let due = audit_log
         .cluster
         .read(|state| state.head().is_some_and(Head::seal_is_due));
     // Another `seal` record may already cover everything, but not be signed yet.
     let sealed = || {
-        book.cluster
+        audit_log
+            .cluster
             .read(|state| state.head().map(Head::sealed_size))
     };
     if !due {
         return sealed();
     }
-    match book.cluster.commit(&Command::Seal).await {
+    match audit_log.cluster.commit(&Command::Seal).await {
         Ok(CommandResult::Sealed(sealed)) => Some(sealed.size),
         Ok(CommandResult::NothingToSeal) => sealed(),
         Ok(other) => {
@@ -294,12 +296,12 @@ async fn seal(book: &Book) -> Option<u64> {
 }
 
 /// Keeps the node's copy of the trust file in sync with the voters, until the node stops.
-pub(crate) async fn name_voters(book: Arc<Book>) {
-    let mut changes = book.cluster.replica().changes();
+pub(crate) async fn sync_trust_file(audit_log: Arc<AuditLog>) {
+    let mut changes = audit_log.cluster.replica().changes();
     loop {
         changes.mark_unchanged();
-        if let Some(text) = trust_text(&book) {
-            let dir = book.identity.dir.clone();
+        if let Some(text) = trust_text(&audit_log) {
+            let dir = audit_log.identity.dir.clone();
             let written = tokio::task::spawn_blocking(move || dir.write_trust(&text)).await;
             if let Ok(Err(error)) = written {
                 tracing::warn!(%error, "cannot update the trust file with the current members");
@@ -307,15 +309,15 @@ pub(crate) async fn name_voters(book: Arc<Book>) {
         }
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            () = book.gate.health.stopping.cancelled() => return,
+            () = audit_log.gateway.health.stopping.cancelled() => return,
         }
     }
 }
 
 /// `None` while a voter's key is unknown, because a file without it would require too few
 /// signatures.
-fn trust_text(book: &Book) -> Option<String> {
-    let voters: Option<Vec<(String, VerifierKey)>> = book.cluster.read(|state| {
+fn trust_text(audit_log: &AuditLog) -> Option<String> {
+    let voters: Option<Vec<(String, VerifierKey)>> = audit_log.cluster.read(|state| {
         let members = state.members().nodes.iter();
         members
             .filter(|member| member.role == MemberRole::Voter)
@@ -325,7 +327,7 @@ fn trust_text(book: &Book) -> Option<String> {
             })
             .collect()
     });
-    let (voters, log) = (voters?, book.identity.log_key.verifier());
+    let (voters, log) = (voters?, audit_log.identity.log_key.verifier());
     match voters.len() {
         0 => None,
         // The log key and the node key are on one machine, and an auditor's report must say so.

@@ -18,7 +18,7 @@ use tollbook_state::command::Micros;
 use tollbook_state::{PayloadFile, State};
 use tollbook_upstream::clock::Moment;
 
-use crate::audit_log::Book;
+use crate::audit_log::AuditLog;
 
 /// How often the setting is read.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -52,19 +52,22 @@ impl ExpiryInputs {
 }
 
 /// Runs until the node stops. `at_least` is this node's own minimum retention.
-pub(crate) async fn delete_expired(book: Arc<Book>, at_least: Duration) {
-    let clock = &book.identity.clock;
+pub(crate) async fn delete_expired(audit_log: Arc<AuditLog>, at_least: Duration) {
+    let clock = &audit_log.identity.clock;
     let since = |then: Moment| Duration::from_micros(clock.moment().micros_since(then));
     let mut log_time = (Micros(0), clock.moment());
     let mut searched: Option<(Moment, (u64, Duration))> = None;
     let (mut needed, mut has_warned) = (None, false);
-    while !book.gate.health.stops_within(CHECK_EVERY).await {
-        let Some(inputs) = book.cluster.read(|state| ExpiryInputs::of(state, at_least)) else {
+    while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
+        let Some(inputs) = audit_log
+            .cluster
+            .read(|state| ExpiryInputs::of(state, at_least))
+        else {
             continue;
         };
         // Idle time does not count without a quorum, because this node may have missed a legal
         // hold.
-        if log_time.0 != inputs.log_time || !book.gate.health.has_quorum() {
+        if log_time.0 != inputs.log_time || !audit_log.gateway.health.has_quorum() {
             log_time = (inputs.log_time, clock.moment());
         }
         let terms = (inputs.pruned, inputs.retention);
@@ -74,12 +77,15 @@ pub(crate) async fn delete_expired(book: Arc<Book>, at_least: Duration) {
         }
         searched = Some((clock.moment(), terms));
         let cutoff = cutoff(&inputs, since(log_time.1), clock.wall());
-        let (log, payloads) = (book.identity.dir.log(), book.cluster.payloads().clone());
+        let (log, payloads) = (
+            audit_log.identity.dir.log(),
+            audit_log.cluster.payloads().clone(),
+        );
         let search = move || expire(&log, &payloads, &inputs, cutoff, needed);
         let found = tokio::task::spawn_blocking(search).await;
         match found.unwrap_or_else(|panicked| Err(panicked.into())) {
             Ok(found) => (needed, has_warned) = (found, false),
-            Err(error) if !has_warned && !book.gate.health.stopping.is_cancelled() => {
+            Err(error) if !has_warned && !audit_log.gateway.health.stopping.is_cancelled() => {
                 has_warned = true;
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(error, "cannot delete expired payloads; retrying");

@@ -11,7 +11,7 @@ use tollbook_evidence::calls::remove_pruned_summaries;
 use tollbook_state::State;
 use tollbook_upstream::clock::Moment;
 
-use crate::audit_log::{Book, retention};
+use crate::audit_log::{AuditLog, retention};
 
 /// How often to check for files to delete.
 const PRUNE_CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -22,21 +22,26 @@ const TILES_AT_ONCE: usize = 1000;
 
 /// Runs until the node stops. The steps are sequential, because pruning writes some of the tiles
 /// that are removed here.
-pub(crate) async fn let_go(book: Arc<Book>) {
+pub(crate) async fn run_pruning(audit_log: Arc<AuditLog>) {
     let mut done = PruneProgress::default();
     for look in 0_u64.. {
-        if let Some(before) = allowed(&book, &mut done)
-            && is_archived(&book, before, &mut done).await
+        if let Some(before) = allowed(&audit_log, &mut done)
+            && is_archived(&audit_log, before, &mut done).await
         {
-            prune(&book, before, &mut done).await;
+            prune(&audit_log, before, &mut done).await;
         }
         if look.is_multiple_of(LOOKS_PER_THINNING) {
-            thin_notes(&book).await;
+            thin_checkpoints(&audit_log).await;
         }
         if !done.tiles {
-            done.tiles = remove_tiles(&book).await;
+            done.tiles = remove_tiles(&audit_log).await;
         }
-        if book.gate.health.stops_within(PRUNE_CHECK_EVERY).await {
+        if audit_log
+            .gateway
+            .health
+            .stops_within(PRUNE_CHECK_EVERY)
+            .await
+        {
             return;
         }
     }
@@ -60,32 +65,32 @@ struct PruneProgress {
 
 /// Returns the index of the first retained record, if the boundary has advanced and a signed
 /// checkpoint covers the pruning record. Without that checkpoint, the log would appear truncated.
-fn allowed(book: &Book, done: &mut PruneProgress) -> Option<u64> {
+fn allowed(audit_log: &AuditLog, done: &mut PruneProgress) -> Option<u64> {
     let told = |state: &State| {
         let before = state.pruned().map(|pruned| pruned.before);
         before.zip(state.head().map(Head::size))
     };
-    let (before, size) = book.cluster.read(told)?;
-    if before <= done.pruned || !book.cluster.reach().borrow().whole {
+    let (before, size) = audit_log.cluster.read(told)?;
+    if before <= done.pruned || !audit_log.cluster.reach().borrow().whole {
         return None;
     }
     if done.told.0 < before {
         done.told = (before, size);
     }
-    (*book.signed.borrow() >= done.told.1).then_some(before)
+    (*audit_log.signed.borrow() >= done.told.1).then_some(before)
 }
 
 /// A node with an archive deletes only segments that are in it.
-async fn is_archived(book: &Book, before: u64, done: &mut PruneProgress) -> bool {
-    let clock = book.identity.clock;
+async fn is_archived(audit_log: &AuditLog, before: u64, done: &mut PruneProgress) -> bool {
+    let clock = audit_log.identity.clock;
     if done.archive_at.is_some_and(|at| clock.moment() < at) {
         return false;
     }
-    let Err(error) = retention::archive(book, before).await else {
+    let Err(error) = retention::archive(audit_log, before).await else {
         return true;
     };
     done.archive_at = Some(clock.moment().after(retention::RETRY_PRUNING_AFTER));
-    if !book.gate.health.stopping.is_cancelled() {
+    if !audit_log.gateway.health.stopping.is_cancelled() {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(
             error,
@@ -95,13 +100,13 @@ async fn is_archived(book: &Book, before: u64, done: &mut PruneProgress) -> bool
     false
 }
 
-async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
+async fn prune(audit_log: &AuditLog, before: u64, done: &mut PruneProgress) {
     let (log, old, stopping) = (
-        book.identity.dir.log(),
-        book.cluster.old_segments(),
-        book.gate.health.stopping.clone(),
+        audit_log.identity.dir.log(),
+        audit_log.cluster.old_segments(),
+        audit_log.gateway.health.stopping.clone(),
     );
-    let summaries = book.identity.dir.call_summaries();
+    let summaries = audit_log.identity.dir.call_summaries();
     let pruned = tokio::task::spawn_blocking(move || {
         remove_pruned_summaries(&summaries, before);
         if dir::segments(&log).map_err(PruneError::Io)?.first() >= Some(&before) {
@@ -124,7 +129,7 @@ async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
             }
         }
         // Pruning resumes at the next start.
-        _ if book.gate.health.stopping.is_cancelled() => {}
+        _ if audit_log.gateway.health.stopping.is_cancelled() => {}
         Ok(Err(error)) if done.warned != before => {
             done.warned = before;
             let error = &error as &dyn std::error::Error;
@@ -135,13 +140,13 @@ async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
     }
 }
 
-async fn thin_notes(book: &Book) {
+async fn thin_checkpoints(audit_log: &AuditLog) {
     let (log, now, stopping) = (
-        book.identity.dir.log(),
-        book.identity.clock.wall(),
-        book.gate.health.stopping.clone(),
+        audit_log.identity.dir.log(),
+        audit_log.identity.clock.wall(),
+        audit_log.gateway.health.stopping.clone(),
     );
-    let thin = move || dir::thin_notes(&log, now, || !stopping.is_cancelled());
+    let thin = move || dir::thin_checkpoints(&log, now, || !stopping.is_cancelled());
     match tokio::task::spawn_blocking(thin).await {
         Ok(Ok(0)) => {}
         Ok(Ok(removed)) => tracing::debug!(removed, "thinned out old checkpoints"),
@@ -151,8 +156,8 @@ async fn thin_notes(book: &Book) {
 }
 
 /// Removes a batch of unused tiles. Returns true if no further attempt is needed.
-async fn remove_tiles(book: &Book) -> bool {
-    let log = book.identity.dir.log();
+async fn remove_tiles(audit_log: &AuditLog) -> bool {
+    let log = audit_log.identity.dir.log();
     let remove = move || dir::remove_lowest_tiles(&log, TILES_AT_ONCE);
     match tokio::task::spawn_blocking(remove).await {
         Ok(Ok(removed)) => removed == 0,

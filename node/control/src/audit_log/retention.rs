@@ -12,7 +12,7 @@ use tollbook_state::command::ExportCommand;
 use tollbook_state::{CommandResult, Pruned, State};
 use tollbook_upstream::with_causes;
 
-use crate::audit_log::Book;
+use crate::audit_log::AuditLog;
 use crate::background;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -25,13 +25,13 @@ const TILE_PAUSE: Duration = Duration::from_millis(200);
 /// The whole segments that are older than `time` and end at or before the record `at_most`, and the
 /// time of the first record after them.
 pub(crate) async fn prunable(
-    book: &Book,
+    audit_log: &AuditLog,
     time: Micros,
     at_most: u64,
 ) -> Result<(Pruned, Micros), ProveError> {
     let mut attempts = 1;
     loop {
-        let log = book.identity.dir.log();
+        let log = audit_log.identity.dir.log();
         let found = tokio::task::spawn_blocking(move || {
             let old = dir::begins_at(&log, time).map_err(ProveError::Io)?;
             let segments = dir::segments(&log).map_err(ProveError::Io)?;
@@ -55,13 +55,16 @@ pub(crate) async fn prunable(
 }
 
 /// Copies the segments below `before` to this node's archive, if it has one.
-pub(crate) async fn archive(book: &Book, before: u64) -> Result<(), ArchiveError> {
-    let Some(folder) = &book.identity.config.monitoring.archive_dir else {
+pub(crate) async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), ArchiveError> {
+    let Some(folder) = &audit_log.identity.config.monitoring.archive_dir else {
         return Ok(());
     };
-    let (folder, data) = (PathBuf::from(folder), book.identity.dir.root().to_owned());
-    let result = if book.cluster.reach().borrow().whole {
-        let (stopping, archive) = (book.gate.health.stopping.clone(), folder.clone());
+    let (folder, data) = (
+        PathBuf::from(folder),
+        audit_log.identity.dir.root().to_owned(),
+    );
+    let result = if audit_log.cluster.reach().borrow().whole {
+        let (stopping, archive) = (audit_log.gateway.health.stopping.clone(), folder.clone());
         let copy = move || archive::archive(&data, &archive, before, || !stopping.is_cancelled());
         let copied = background::run("archive", copy).await;
         copied.unwrap_or_else(|error| Err(ArchiveError::Io(folder, error)))
@@ -69,7 +72,8 @@ pub(crate) async fn archive(book: &Book, before: u64) -> Result<(), ArchiveError
         let why = io::Error::other("this node does not have the whole audit log yet");
         Err(ArchiveError::Io(folder, why))
     };
-    book.identity
+    audit_log
+        .identity
         .deliveries
         .set_archive_failing(result.is_err());
     result
@@ -90,11 +94,11 @@ fn limits(state: &State, now: Micros) -> Option<(Micros, u64)> {
 }
 
 /// On the leader, prunes expired records once a day. Runs until the node stops.
-pub(crate) async fn prune_daily(book: Arc<Book>) {
-    let (clock, mut last_attempt) = (book.identity.clock, None);
-    while !book.gate.health.stops_within(CHECK_EVERY).await {
-        let now = book.gate.replica.now();
-        let (due, terms) = book.cluster.read(|state| {
+pub(crate) async fn prune_daily(audit_log: Arc<AuditLog>) {
+    let (clock, mut last_attempt) = (audit_log.identity.clock, None);
+    while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
+        let now = audit_log.gateway.replica.now();
+        let (due, terms) = audit_log.cluster.read(|state| {
             let hold = state.earliest_hold().map(|(_, from)| from);
             (
                 limits(state, now),
@@ -103,11 +107,12 @@ pub(crate) async fn prune_daily(book: Arc<Book>) {
         });
         let is_early =
             last_attempt.is_some_and(|(next, then)| then == terms && clock.moment() < next);
-        let Some((time, at_most)) = due.filter(|_| book.cluster.status().leads && !is_early) else {
+        let Some((time, at_most)) = due.filter(|_| audit_log.cluster.status().leads && !is_early)
+        else {
             continue;
         };
-        if let Err(error) = prune_expired(&book, time, at_most).await
-            && !book.gate.health.stopping.is_cancelled()
+        if let Err(error) = prune_expired(&audit_log, time, at_most).await
+            && !audit_log.gateway.health.stopping.is_cancelled()
         {
             tracing::warn!(error, "expired audit records were not pruned; retrying");
         }
@@ -115,21 +120,21 @@ pub(crate) async fn prune_daily(book: Arc<Book>) {
     }
 }
 
-async fn prune_expired(book: &Book, time: Micros, at_most: u64) -> Result<(), String> {
-    let found = prunable(book, time, at_most).await;
+async fn prune_expired(audit_log: &AuditLog, time: Micros, at_most: u64) -> Result<(), String> {
+    let found = prunable(audit_log, time, at_most).await;
     let (pruned, since) = found.map_err(|error| with_causes(&error))?;
     let before = pruned.before;
-    if book
+    if audit_log
         .cluster
         .read(|state| before <= state.pruned().map_or(0, |pruned| pruned.before))
     {
         return Ok(());
     }
-    archive(book, before)
+    archive(audit_log, before)
         .await
         .map_err(|error| with_causes(&error))?;
     let command = ExportCommand::PruneExpired { pruned, since }.into();
-    let result = book.cluster.commit(&command).await;
+    let result = audit_log.cluster.commit(&command).await;
     // Any other result means that a hold, an export or the setting has changed meanwhile.
     if let CommandResult::Recorded { .. } = result.map_err(|error| error.to_string())? {
         tracing::info!(before, "pruned expired audit records");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tollbook_audit::Head;
 use tollbook_evidence::calls::{CallLog, CallsError};
 
-use crate::audit_log::Book;
+use crate::audit_log::AuditLog;
 use crate::background;
 
 const CHECK_EVERY: Duration = Duration::from_secs(30);
@@ -15,18 +15,19 @@ const CHECK_EVERY: Duration = Duration::from_secs(30);
 const NEW_RECORDS_MIN: u64 = 10_000;
 
 /// Runs until the node stops.
-pub(crate) async fn keep_up(book: Arc<Book>) {
+pub(crate) async fn keep_up(audit_log: Arc<AuditLog>) {
     let (mut last_size, mut last_segment) = (0, 0);
-    while !book.gate.health.stops_within(CHECK_EVERY).await {
-        let size = book
+    while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
+        let size = audit_log
             .cluster
             .read(|state| state.head().map_or(0, Head::size));
-        let is_whole = book.cluster.reach().borrow().whole;
-        if size < last_size + NEW_RECORDS_MIN || !is_whole || book.gate.health.is_disk_low() {
+        let is_whole = audit_log.cluster.reach().borrow().whole;
+        if size < last_size + NEW_RECORDS_MIN || !is_whole || audit_log.gateway.health.is_disk_low()
+        {
             continue;
         }
-        let book = Arc::clone(&book);
-        let summarised = background::run("summaries", move || summarise(&book, last_segment));
+        let audit_log = Arc::clone(&audit_log);
+        let summarised = background::run("summaries", move || summarise(&audit_log, last_segment));
         match summarised.await {
             Ok(Ok(segment)) => (last_size, last_segment) = (size, segment),
             Ok(Err(error)) => tracing::debug!(%error, "summaries were not built"),
@@ -36,11 +37,13 @@ pub(crate) async fn keep_up(book: Arc<Book>) {
 }
 
 /// Does not read the replicated state: this thread could wait for a CPU while it holds the lock.
-fn summarise(book: &Book, from_segment: u64) -> Result<u64, CallsError> {
-    let dir = &book.identity.dir;
+fn summarise(audit_log: &AuditLog, from_segment: u64) -> Result<u64, CallsError> {
+    let dir = &audit_log.identity.dir;
     let log = CallLog::open(&dir.log(), Some(dir.call_summaries()))?;
     log.starting_at(from_segment).summarise(&mut |_| {
-        if book.gate.health.stopping.is_cancelled() || book.gate.health.is_disk_low() {
+        if audit_log.gateway.health.stopping.is_cancelled()
+            || audit_log.gateway.health.is_disk_low()
+        {
             return Err(io::ErrorKind::Interrupted.into());
         }
         Ok(())

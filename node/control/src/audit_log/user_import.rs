@@ -12,21 +12,21 @@ use tollbook_state::command::{GrantHistory, GrantId, User, UserCommand, UserId};
 use tollbook_state::limits::IMPORTED;
 use tollbook_state::{CommandResult, State};
 
-use crate::audit_log::Book;
+use crate::audit_log::AuditLog;
 use crate::background;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// Runs until the node stops.
-pub(crate) async fn run_when_due(book: Arc<Book>) {
+pub(crate) async fn run_when_due(audit_log: Arc<AuditLog>) {
     let mut pause = CHECK_EVERY;
-    while !book.gate.health.stops_within(pause).await {
+    while !audit_log.gateway.health.stops_within(pause).await {
         pause = CHECK_EVERY;
-        if let Some(size) = book.cluster.read(size_if_due)
-            && book.cluster.status().leads
-            && book.cluster.reach().borrow().whole
-            && let Err(error) = import(&book, size).await
+        if let Some(size) = audit_log.cluster.read(size_if_due)
+            && audit_log.cluster.status().leads
+            && audit_log.cluster.reach().borrow().whole
+            && let Err(error) = import(&audit_log, size).await
         {
             tracing::warn!(%error, "cannot import former users from the audit log; trying again");
             pause = RETRY_AFTER;
@@ -41,11 +41,11 @@ fn size_if_due(state: &State) -> Option<u64> {
     is_due.then_some(state.head()?.size())
 }
 
-async fn import(book: &Arc<Book>, size: u64) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let reader = Arc::clone(book);
+async fn import(audit_log: &Arc<AuditLog>, size: u64) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let reader = Arc::clone(audit_log);
     let directory = background::run("user-import", move || read(&reader, size)).await??;
     for command in commands(&directory) {
-        let result = book.cluster.commit(&command.into()).await?;
+        let result = audit_log.cluster.commit(&command.into()).await?;
         if !matches!(result, CommandResult::Put { .. }) {
             return Err("the cluster rejected a part of the import".into());
         }
@@ -54,15 +54,15 @@ async fn import(book: &Arc<Book>, size: u64) -> Result<(), Box<dyn Error + Send 
     Ok(())
 }
 
-fn read(book: &Book, size: u64) -> io::Result<UserDirectory> {
+fn read(audit_log: &AuditLog, size: u64) -> io::Result<UserDirectory> {
     let mut directory = UserDirectory::default();
-    for record in Records::open(&book.identity.dir.log(), 0)? {
+    for record in Records::open(&audit_log.identity.dir.log(), 0)? {
         let (index, record) = record.map_err(io::Error::other)?;
         directory.add(index, &record);
         if index + 1 >= size {
             return Ok(directory);
         }
-        if book.gate.health.stopping.is_cancelled() {
+        if audit_log.gateway.health.stopping.is_cancelled() {
             return Err(io::ErrorKind::Interrupted.into());
         }
         background::give_way(index);

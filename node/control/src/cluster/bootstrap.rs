@@ -27,7 +27,7 @@ use super::joining::{self, Joiner, Welcome};
 pub use super::secret::ClusterSecretError;
 use super::secret::{ClusterSecret, Greeting, PROOF_PREFIX};
 use crate::config::{Address, Config};
-use crate::dir::{ClusterKeys, DirError, Making, read_value};
+use crate::dir::{ClusterKeys, DataDirBuilder, DirError, read_value};
 
 /// The pause between two rounds of greetings.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -73,7 +73,7 @@ pub enum BootstrapError {
 }
 
 /// A node that waits for the others.
-struct Newcomer<'a> {
+struct BootstrappingNode<'a> {
     settings: &'a Config,
     secret: ClusterSecret,
     joiner: Joiner<'a>,
@@ -108,7 +108,7 @@ pub async fn initialize(root: &Path, settings: &Config) -> Result<(), BootstrapE
         "node-1".to_owned()
     };
     own.listen.advertise_peer = settings.bootstrap.address_of(&own.node.name);
-    let (making, key, _lock) = Making::resume(root, &own.node.name)?;
+    let (making, key, _lock) = DataDirBuilder::resume(root, &own.node.name)?;
     let mut welcome = None;
     if let Some(secret) = ClusterSecret::read(&settings.bootstrap)? {
         let advertised = settings.listen.advertise_peer.as_ref();
@@ -120,7 +120,7 @@ pub async fn initialize(root: &Path, settings: &Config) -> Result<(), BootstrapE
             verifier_key: making.dir().node_key()?.verifier().to_string(),
             key: &key,
         };
-        welcome = Newcomer {
+        welcome = BootstrappingNode {
             settings,
             secret,
             joiner,
@@ -150,7 +150,7 @@ fn clock() -> WallClock {
     Arc::new(|| Clock::default().wall())
 }
 
-impl Newcomer<'_> {
+impl BootstrappingNode<'_> {
     /// Waits for the other nodes. Returns the cluster's welcome, or `None` if this node must create
     /// the cluster.
     async fn wait(&self) -> Result<Option<Welcome>, BootstrapError> {

@@ -15,8 +15,8 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use tollbook_raft::{
-    AskHook, Authority, CERTIFICATE_LIFE, CaCertificate, CertError, Fingerprint, LinkError,
-    Members, NodeId, QuicError, cluster_id,
+    Authority, CERTIFICATE_LIFE, CaCertificate, CertError, Fingerprint, LinkError, Members, NodeId,
+    PeerRequestHandler, QuicError, cluster_id,
 };
 
 use crate::cluster::rpc::marked;
@@ -107,7 +107,7 @@ fn next(identity: &Identity) -> Result<Authority, AuthorityError> {
         return Ok(begun);
     }
     let made = Authority::generate(cluster_id(origin), identity.clock.wall())?;
-    identity.dir.keep_next_authority(&made.to_pem())?;
+    identity.dir.store_next_cluster_ca(&made.to_pem())?;
     Ok(made)
 }
 
@@ -145,7 +145,7 @@ async fn ask(
 }
 
 /// The handler for other members' rotation requests.
-pub(crate) fn hook(identity: Arc<Identity>) -> AskHook {
+pub(crate) fn hook(identity: Arc<Identity>) -> PeerRequestHandler {
     Arc::new(move |from, message| {
         let identity = Arc::clone(&identity);
         Box::pin(async move {
@@ -199,7 +199,7 @@ fn take(identity: &Identity, step: AuthorityStep, text: &str) -> Result<(), Auth
             if !trusted.iter().any(is_new) {
                 trusted = vec![used.certificate().clone(), new.clone()];
             }
-            dir.keep_next_authority(text)?;
+            dir.store_next_cluster_ca(text)?;
         }
         AuthorityStep::Use => {
             let key = shown.key().proved();
@@ -213,12 +213,12 @@ fn take(identity: &Identity, step: AuthorityStep, text: &str) -> Result<(), Auth
     let renewed = shown.renewed(&certificate, trusted)?;
     // After a crash between these writes, all peers still trust this node, and the step is
     // repeated.
-    dir.keep_identity(&renewed)?;
+    dir.store_peer_identity(&renewed)?;
     identity.quic.set_identity(renewed)?;
     match step {
         AuthorityStep::Trust => {}
-        AuthorityStep::Use => dir.keep_authority(text)?,
-        AuthorityStep::Forget => dir.forget_next_authority()?,
+        AuthorityStep::Use => dir.store_cluster_ca(text)?,
+        AuthorityStep::Forget => dir.remove_next_cluster_ca()?,
     }
     Ok(())
 }

@@ -25,14 +25,14 @@ use tollbook_raft::{
     Authority, CERTIFICATE_LIFE, CertError, Fingerprint, JoinError, JoinHook, MemberChange,
     Members, NodeId, Peer, PeerIdentity, PeerKey, ProvedKey, Replica, ask_to_join, cluster_id,
 };
-use tollbook_state::command::{Command, Join, JoinTokenId, SPEAKS, VAULT};
+use tollbook_state::command::{Command, Join, JoinTokenId, MAX_CLUSTER_VERSION, VAULT};
 use tollbook_state::{CommandResult, JoinRefusal, State};
 use tollbook_upstream::clock::Clock;
 
 use crate::cluster::join_token::Invitation;
 use crate::cluster::secret::{self, ClusterSecret, SecretAdmission};
 use crate::config::Config;
-use crate::dir::{ClusterKeys, Dir, DirError, Making};
+use crate::dir::{ClusterKeys, DataDirBuilder, Dir, DirError};
 use crate::identity::Identity;
 
 /// The version of the join protocol.
@@ -65,7 +65,7 @@ const fn first_version() -> u16 {
 /// The response to an accepted request.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Welcomed {
+struct JoinAcceptedMessage {
     v: u8,
     node: u32,
     origin: String,
@@ -88,7 +88,7 @@ struct JoinRefusedMessage {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum JoinAnswer {
-    Welcomed(Box<Welcomed>),
+    Welcomed(Box<JoinAcceptedMessage>),
     Refused(JoinRefusedMessage),
 }
 
@@ -168,7 +168,7 @@ pub(super) async fn ask_with(
     let proof = joiner.key.prove(signed)?;
     let request = JoinRequest {
         v: VERSION,
-        speaks: SPEAKS,
+        speaks: MAX_CLUSTER_VERSION,
         token: token.to_owned(),
         name: joiner.name.to_owned(),
         data: joiner.data.clone(),
@@ -210,19 +210,19 @@ impl Welcome {
     /// Writes the new member's data directory.
     pub fn store(
         &self,
-        making: Making,
+        making: DataDirBuilder,
         config: &mut Config,
         identity: &PeerIdentity,
     ) -> Result<Dir, DirError> {
         config.node.id = self.node;
         config.cluster.origin.clone_from(&self.origin);
-        making.dir().keep_authority(&self.authority)?;
-        making.dir().keep_identity(identity)?;
+        making.dir().store_cluster_ca(&self.authority)?;
+        making.dir().store_peer_identity(identity)?;
         making.finish(config, &self.keys)
     }
 }
 
-impl Welcomed {
+impl JoinAcceptedMessage {
     fn read(self) -> Option<Welcome> {
         let log = LogKey::parse(&Zeroizing::new(self.log_key)).ok()?;
         let session = Zeroizing::new(self.session_key);
@@ -244,7 +244,7 @@ impl Welcomed {
 
 /// Handles requests to join the cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Entrance {
+pub(crate) struct JoinService {
     pub(crate) replica: Replica,
     pub(crate) members: Members,
     pub(crate) identity: Arc<Identity>,
@@ -255,7 +255,7 @@ pub(crate) struct Entrance {
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Entrance {
+impl JoinService {
     /// Reads the cluster secret, if one is configured. It may be deleted once all nodes have
     /// joined.
     pub(crate) fn new(replica: Replica, members: Members, identity: Arc<Identity>) -> Self {
@@ -289,7 +289,7 @@ pub(crate) fn starting() -> Bytes {
 }
 
 /// Answers requests to join.
-pub(crate) fn hook(entrance: Entrance) -> JoinHook {
+pub(crate) fn hook(entrance: JoinService) -> JoinHook {
     Arc::new(move |from, request| {
         let entrance = entrance.clone();
         Box::pin(async move {
@@ -310,7 +310,11 @@ pub(crate) fn hook(entrance: Entrance) -> JoinHook {
     })
 }
 
-async fn let_in(entrance: &Entrance, from: SocketAddr, request: &[u8]) -> Result<Welcomed, String> {
+async fn let_in(
+    entrance: &JoinService,
+    from: SocketAddr,
+    request: &[u8],
+) -> Result<JoinAcceptedMessage, String> {
     let request: JoinRequest =
         serde_json::from_slice(request).map_err(|_| "the request cannot be read".to_owned())?;
     if request.v != VERSION {
@@ -390,7 +394,7 @@ fn prove(public: &str, proof: &str, signed: &[u8]) -> Result<ProvedKey, String> 
         .map_err(|_| "the request is not signed by the key that it names".to_owned())
 }
 
-async fn commit(entrance: &Entrance, join: Join) -> Result<u32, String> {
+async fn commit(entrance: &JoinService, join: Join) -> Result<u32, String> {
     match entrance.replica.commit(&Command::Join(join)).await {
         Ok(CommandResult::Joined { node }) => Ok(node),
         Ok(CommandResult::JoinRefused(refusal)) => Err(refused(refusal).to_owned()),
@@ -417,17 +421,17 @@ const fn refused(refusal: JoinRefusal) -> &'static str {
 }
 
 fn welcome(
-    entrance: &Entrance,
+    entrance: &JoinService,
     (number, speaks): (u32, u16),
     key: &ProvedKey,
-) -> Result<Welcomed, Box<dyn std::error::Error + Send + Sync>> {
+) -> Result<JoinAcceptedMessage, Box<dyn std::error::Error + Send + Sync>> {
     let origin = entrance.identity.config.cluster.origin.clone();
     let authority = entrance.identity.dir.authority(&origin)?;
     let seal = entrance.identity.dir.seal_keys()?.into_iter().next();
     let seal = seal.filter(|_| speaks >= VAULT);
     let now = entrance.identity.clock.wall();
     let certificate = authority.issue(number.into(), key, now, CERTIFICATE_LIFE)?;
-    Ok(Welcomed {
+    Ok(JoinAcceptedMessage {
         v: VERSION,
         node: number,
         origin,

@@ -12,7 +12,7 @@ use tollbook_raft::{
     CERTIFICATE_LIFE, ChangeError, MemberChange, MemberStatus, Members, NodeId, Peer,
 };
 
-use crate::cluster::status::Probe;
+use crate::cluster::status::NodeStatusProbe;
 use crate::config::Config;
 use crate::dir::{Dir, DirError};
 use crate::identity::Identity;
@@ -150,14 +150,14 @@ fn renew(identity: &Identity) -> Result<(), Box<dyn std::error::Error + Send + S
     let certificate = authority.issue(shown.node(), &key, now, CERTIFICATE_LIFE)?;
     let renewed = shown.renewed(&certificate, shown.trusted().to_vec())?;
     // A crash here leaves the former certificate, which is renewed at the next start.
-    identity.dir.keep_identity(&renewed)?;
+    identity.dir.store_peer_identity(&renewed)?;
     identity.quic.set_identity(renewed)?;
     Ok(())
 }
 
 /// If this node is the leader, transfers leadership to the most up-to-date voter. Best effort: if
 /// this fails, the other nodes hold an election.
-pub(crate) async fn resign(probe: &Probe) {
+pub(crate) async fn resign(probe: &NodeStatusProbe) {
     let members = probe.cluster.members();
     if !members.status().leads {
         return;
@@ -188,7 +188,7 @@ pub(crate) async fn hand_over(members: &Members, to: NodeId) -> Result<bool, Cha
 
 /// The responding voter, other than the leader, with the longest Raft log. Ties go to the lowest
 /// ID.
-pub(crate) async fn successor(probe: &Probe) -> Option<NodeId> {
+pub(crate) async fn successor(probe: &NodeStatusProbe) -> Option<NodeId> {
     let told = probe.ask_all().await;
     let status = probe.cluster.status();
     let others = status

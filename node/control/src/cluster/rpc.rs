@@ -8,28 +8,28 @@ use std::sync::Arc;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use tollbook_raft::{AskHook, ConnectHook, JoinHook};
+use tollbook_raft::{JoinHook, PeerRequestHandler, PeerStreamHandler};
 
 /// First byte of the cosigner's messages.
 pub(crate) const COSIGNER: u8 = 1;
 
 /// The registry of handlers for peer requests.
 #[derive(Default)]
-pub(crate) struct Asks(RwLock<PeerHooks>);
+pub(crate) struct PeerHandlerRegistry(RwLock<PeerHooks>);
 
 #[derive(Default)]
 struct PeerHooks {
     /// Message handlers, keyed by the message's first byte.
-    answers: BTreeMap<u8, AskHook>,
+    answers: BTreeMap<u8, PeerRequestHandler>,
     /// The handler for streams.
-    connect: Option<ConnectHook>,
+    connect: Option<PeerStreamHandler>,
     /// The handler for requests to join.
     join: Option<JoinHook>,
 }
 
-impl Asks {
+impl PeerHandlerRegistry {
     /// Dispatches messages. A message without a registered handler gets an empty response.
-    pub(crate) fn hook(self: &Arc<Self>) -> AskHook {
+    pub(crate) fn hook(self: &Arc<Self>) -> PeerRequestHandler {
         let asks = Arc::clone(self);
         Arc::new(move |from, message| {
             let bound = |whose| asks.bound().answers.get(whose).map(Arc::clone);
@@ -41,7 +41,7 @@ impl Asks {
     }
 
     /// Dispatches streams. A stream is closed if no handler is registered yet.
-    pub(crate) fn connect_hook(self: &Arc<Self>) -> ConnectHook {
+    pub(crate) fn connect_hook(self: &Arc<Self>) -> PeerStreamHandler {
         let asks = Arc::clone(self);
         Arc::new(move |from, channel| {
             let connect = asks.bound().connect.clone();
@@ -65,12 +65,12 @@ impl Asks {
     }
 
     /// Registers the handler for messages whose first byte is `whose`.
-    pub(crate) fn bind(&self, whose: u8, answer: AskHook) {
+    pub(crate) fn bind(&self, whose: u8, answer: PeerRequestHandler) {
         self.bound_mut().answers.insert(whose, answer);
     }
 
     /// Registers the handler for streams.
-    pub(crate) fn bind_connect(&self, connect: ConnectHook) {
+    pub(crate) fn bind_connect(&self, connect: PeerStreamHandler) {
         self.bound_mut().connect = Some(connect);
     }
 
@@ -93,7 +93,7 @@ impl Asks {
     }
 }
 
-impl std::fmt::Debug for Asks {
+impl std::fmt::Debug for PeerHandlerRegistry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Asks(..)")
     }
@@ -112,8 +112,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_message_goes_to_whose_it_is_and_to_nobody_else() {
-        let asks = Arc::new(Asks::default());
+    async fn a_message_is_dispatched_only_to_its_registered_handler() {
+        let asks = Arc::new(PeerHandlerRegistry::default());
         let hook = asks.hook();
         let asked = marked(COSIGNER, b"question");
         assert_eq!(hook(1, asked.clone()).await, Bytes::new());

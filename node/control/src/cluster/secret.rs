@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_holds_only_for_its_greeting_its_node_and_its_ca() {
+    fn a_response_is_valid_only_for_its_greeting_node_and_ca() {
         let secret = ClusterSecret(Zeroizing::new([1; 32]));
         let (greeting, ca) = (secret.greeting(), Fingerprint([7; 32]));
         let answer = secret.answer(&greeting, "a", false, ca).unwrap();

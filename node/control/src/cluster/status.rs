@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use tollbook_gate::gate::Gate;
-use tollbook_raft::{AskHook, Cluster, CommitError, NodeId, Stats};
+use tollbook_gate::gateway::Gateway;
+use tollbook_raft::{Cluster, CommitError, NodeId, PeerRequestHandler, Stats};
 
 use crate::config::Config;
 use crate::identity::Identity;
@@ -32,12 +32,12 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(1);
 struct StatusMessage {
     v: u32,
     #[serde(flatten)]
-    question: StatusQuestion,
+    question: StatusRequestKind,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
-enum StatusQuestion {
+enum StatusRequestKind {
     /// Asks for the node's applied index, once it reaches `index` or [`APPLIED_WITHIN`] has passed.
     Applied { index: u64 },
     /// Asks for a full [`NodeReport`].
@@ -45,7 +45,7 @@ enum StatusQuestion {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct AppliedTo {
+struct AppliedIndexResponse {
     v: u32,
     applied: u64,
 }
@@ -61,7 +61,8 @@ pub struct SyncTimes {
 
 /// How much of the audit log a node has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct BookReach {
+#[schemars(rename = "BookReach")]
+pub struct AuditLogReach {
     /// Whether the node has all of it, verified.
     pub whole: bool,
     /// The index from which no record is missing.
@@ -72,9 +73,9 @@ pub struct BookReach {
 
 /// Fetches other nodes' status, and answers their requests for this node's.
 #[derive(Debug)]
-pub(crate) struct Probe {
+pub(crate) struct NodeStatusProbe {
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) gateway: Arc<Gateway>,
     pub(crate) identity: Arc<Identity>,
 }
 
@@ -97,7 +98,8 @@ pub(crate) struct NodeReport {
     #[serde(default)]
     pub(crate) sync: Option<SyncTimes>,
     /// How much of the audit log it has.
-    pub(crate) book: BookReach,
+    #[serde(rename = "book")]
+    pub(crate) audit_log: AuditLogReach,
     /// When its peer certificate expires.
     pub(crate) certificate_expires: String,
     /// In-flight calls.
@@ -132,14 +134,14 @@ pub(crate) struct NodeReport {
 }
 
 /// The handler for other nodes' status requests.
-pub(crate) fn hook(probe: Arc<Probe>) -> AskHook {
+pub(crate) fn hook(probe: Arc<NodeStatusProbe>) -> PeerRequestHandler {
     Arc::new(move |_from, message| {
         let probe = Arc::clone(&probe);
         Box::pin(async move { probe.answer(&message).await })
     })
 }
 
-impl Probe {
+impl NodeStatusProbe {
     /// Builds this node's status report.
     pub(crate) fn told(&self) -> NodeReport {
         let status = self.cluster.status();
@@ -149,32 +151,32 @@ impl Probe {
             .filter_map(|(id, member)| Some((*id, member.matched?)));
         let reach = *self.cluster.reach().borrow();
         let payloads = self.cluster.payloads().status();
-        let outages = self.gate.outages().into_iter();
+        let outages = self.gateway.outages().into_iter();
         NodeReport {
             v: VERSION,
             applied: status.applied.unwrap_or(0),
             last_log: status.last_log.unwrap_or(0),
             matched: matched.collect(),
             software: SOFTWARE.to_owned(),
-            data: self.gate.door.base_url.clone(),
+            data: self.gateway.door.base_url.clone(),
             sync: sync_times(&self.cluster.stats()),
-            book: BookReach {
+            audit_log: AuditLogReach {
                 whole: reach.whole,
                 from: reach.from,
                 bytes_missing: reach.bytes_missing,
             },
             certificate_expires: time(self.identity.quic.expires()),
-            calls: self.gate.calls(),
+            calls: self.gateway.calls(),
             disk_free: *self.identity.disk_free.lock(),
             settings: shared_settings(&self.identity.active.lock().config),
             last_backup_us: self.identity.last_backup.lock().map(|time| time.0),
             payloads_lacking: payloads.lacking,
             payloads_incomplete: !payloads.complete,
             failing_destinations: self.identity.deliveries.errors(),
-            uncaptured_us: self.gate.last_uncaptured(),
+            uncaptured_us: self.gateway.last_uncaptured(),
             outages: outages.map(|(name, it)| (name, it.message)).collect(),
             not_ready: self
-                .gate
+                .gateway
                 .health
                 .unready()
                 .into_iter()
@@ -191,11 +193,11 @@ impl Probe {
                 v: VERSION,
                 question,
             }) => match question {
-                StatusQuestion::Applied { index } => serde_json::to_vec(&AppliedTo {
+                StatusRequestKind::Applied { index } => serde_json::to_vec(&AppliedIndexResponse {
                     v: VERSION,
                     applied: self.applied(index).await,
                 }),
-                StatusQuestion::Status => serde_json::to_vec(&self.told()),
+                StatusRequestKind::Status => serde_json::to_vec(&self.told()),
             },
             Ok(_) | Err(_) => Ok(Vec::new()),
         };
@@ -212,7 +214,7 @@ impl Probe {
 
     /// Collects the reports of all members that respond in time, always including this node.
     pub(crate) async fn ask_all(&self) -> BTreeMap<NodeId, NodeReport> {
-        let question = encode(StatusQuestion::Status);
+        let question = encode(StatusRequestKind::Status);
         let asked = self.cluster.members().others().into_iter().map(|id| {
             let asked = self.cluster.ask(id, question.clone(), STATUS_WITHIN);
             async move {
@@ -232,13 +234,13 @@ impl Probe {
     /// of the members that are still behind.
     pub(crate) async fn wait_until_applied(&self) -> Vec<String> {
         let index = self.cluster.applied().borrow().index;
-        let question = encode(StatusQuestion::Applied { index });
+        let question = encode(StatusRequestKind::Applied { index });
         let asked = self.cluster.members().others().into_iter().map(|id| {
             let asked = self.cluster.ask(id, question.clone(), APPLIED_WITHIN);
             async move {
                 let answer = asked.await.ok();
                 let to = answer.and_then(|answer| serde_json::from_slice(&answer).ok());
-                let has_it = to.is_some_and(|to: AppliedTo| to.applied >= index);
+                let has_it = to.is_some_and(|to: AppliedIndexResponse| to.applied >= index);
                 (!has_it).then_some(id)
             }
         });
@@ -273,9 +275,9 @@ impl Probe {
     pub(crate) async fn ask_leader(&self) -> Option<u64> {
         let status = self.cluster.status();
         let leader = status.leader.filter(|leader| *leader != status.node)?;
-        let question = encode(StatusQuestion::Applied { index: 0 });
+        let question = encode(StatusRequestKind::Applied { index: 0 });
         let answer = self.cluster.ask(leader, question, APPLIED_WITHIN).await;
-        let to: AppliedTo = serde_json::from_slice(&answer.ok()?).ok()?;
+        let to: AppliedIndexResponse = serde_json::from_slice(&answer.ok()?).ok()?;
         Some(to.applied)
     }
 }
@@ -328,7 +330,7 @@ fn shared_settings(config: &Config) -> BTreeMap<String, String> {
     shared.collect()
 }
 
-fn encode(question: StatusQuestion) -> Bytes {
+fn encode(question: StatusRequestKind) -> Bytes {
     let mut bytes = vec![ASK];
     let v = VERSION;
     let json = serde_json::to_vec(&StatusMessage { v, question });
@@ -362,11 +364,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_are_what_other_versions_read() {
+    fn status_requests_keep_their_wire_format() {
         let wanted = [
-            (StatusQuestion::Status, &br#"{"v":1,"ask":"status"}"#[..]),
+            (StatusRequestKind::Status, &br#"{"v":1,"ask":"status"}"#[..]),
             (
-                StatusQuestion::Applied { index: 7 },
+                StatusRequestKind::Applied { index: 7 },
                 br#"{"v":1,"ask":"applied","index":7}"#,
             ),
         ];
@@ -378,7 +380,7 @@ mod tests {
         let read: StatusMessage = serde_json::from_slice(later).unwrap();
         assert!(matches!(
             read.question,
-            StatusQuestion::Applied { index: 7 }
+            StatusRequestKind::Applied { index: 7 }
         ));
     }
 

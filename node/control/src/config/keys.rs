@@ -3,13 +3,13 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::text_formats::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, Words};
+use super::text_formats::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, TextValidator};
 use super::text_formats::{
     COLLECTOR, COLLECTOR_HEADER, FILE, FOLDER, HOST, LEVEL, LOG_ORIGIN, NAME, NETWORK, ORIGIN,
-    PEOPLE_URL, PROGRAM, PROXY_CREDENTIALS,
+    PLUGIN, PROXY_CREDENTIALS, SSO_URL,
 };
 use super::values::{WANTED_COUNT, WANTED_SIZE, address, bytes, count, list, text, word};
-use super::{Address, Config, GivenValue, LogFormat, ProgramMode, read_duration};
+use super::{Address, Config, GivenValue, LogFormat, StdioMode, read_duration};
 use super::{write_duration, write_size};
 
 /// The definition of one setting.
@@ -29,15 +29,15 @@ pub(super) enum SettingValue {
     Count(fn(&mut Config) -> &mut usize),
     Count32(fn(&mut Config) -> &mut u32),
     Format(fn(&mut Config) -> &mut LogFormat),
-    List(fn(&mut Config) -> &mut Vec<String>, Words),
-    Mode(fn(&mut Config) -> &mut ProgramMode),
+    List(fn(&mut Config) -> &mut Vec<String>, TextValidator),
+    Mode(fn(&mut Config) -> &mut StdioMode),
     OptionAddress(fn(&mut Config) -> &mut Option<Address>),
     OptionBytes(fn(&mut Config) -> &mut Option<u64>),
-    OptionText(fn(&mut Config) -> &mut Option<String>, Words),
+    OptionText(fn(&mut Config) -> &mut Option<String>, TextValidator),
     Retention(fn(&mut Config) -> &mut Option<Duration>),
     Size(fn(&mut Config) -> &mut usize),
     Switch(fn(&mut Config) -> &mut bool),
-    Text(fn(&mut Config) -> &mut String, Words),
+    Text(fn(&mut Config) -> &mut String, TextValidator),
     Time(fn(&mut Config) -> &mut Duration),
 }
 
@@ -269,26 +269,18 @@ pub const KEYS: &[Setting] = &[
         "connect",
         SettingValue::Time(|c| &mut c.deadlines.connect),
     ),
-    key(
-        "stdio",
-        "mode",
-        SettingValue::Mode(|c| &mut c.programs.mode),
-    ),
+    key("stdio", "mode", SettingValue::Mode(|c| &mut c.stdio.mode)),
     key(
         "stdio",
         "processes",
-        SettingValue::Count(|c| &mut c.programs.processes),
+        SettingValue::Count(|c| &mut c.stdio.processes),
     ),
     key(
         "stdio",
         "memory",
-        SettingValue::Size(|c| &mut c.programs.memory),
+        SettingValue::Size(|c| &mut c.stdio.memory),
     ),
-    key(
-        "stdio",
-        "idle",
-        SettingValue::Time(|c| &mut c.programs.idle),
-    ),
+    key("stdio", "idle", SettingValue::Time(|c| &mut c.stdio.idle)),
     key(
         "seal",
         "key",
@@ -297,58 +289,58 @@ pub const KEYS: &[Setting] = &[
     key(
         "seal",
         "program",
-        SettingValue::OptionText(|c| &mut c.seal.program, PROGRAM),
+        SettingValue::OptionText(|c| &mut c.seal.plugin, PLUGIN),
     ),
     key(
         "sso",
         "listen",
-        SettingValue::OptionAddress(|c| &mut c.people.listen),
+        SettingValue::OptionAddress(|c| &mut c.sso.listen),
     ),
     key(
         "sso",
         "url",
-        SettingValue::OptionText(|c| &mut c.people.url, PEOPLE_URL),
+        SettingValue::OptionText(|c| &mut c.sso.url, SSO_URL),
     ),
     key(
         "sso",
         "requests_per_second",
-        SettingValue::Count32(|c| &mut c.people.requests_per_second),
+        SettingValue::Count32(|c| &mut c.sso.requests_per_second),
     ),
     key(
         "sso",
         "access_max",
-        SettingValue::Time(|c| &mut c.people.access_max),
+        SettingValue::Time(|c| &mut c.sso.access_max),
     ),
     key(
         "sso",
         "account_check",
-        SettingValue::Time(|c| &mut c.people.account_check),
+        SettingValue::Time(|c| &mut c.sso.account_check),
     ),
     key(
         "sso",
         "refresh_overlap",
-        SettingValue::Time(|c| &mut c.people.refresh_overlap),
+        SettingValue::Time(|c| &mut c.sso.refresh_overlap),
     ),
     key(
         "sso",
         "ca_file",
-        SettingValue::OptionText(|c| &mut c.people.ca_file, FILE),
+        SettingValue::OptionText(|c| &mut c.sso.ca_file, FILE),
     ),
-    key("sso", "dpop", SettingValue::Switch(|c| &mut c.people.dpop)),
+    key("sso", "dpop", SettingValue::Switch(|c| &mut c.sso.dpop)),
     key(
         "sso",
         "require_dpop",
-        SettingValue::Switch(|c| &mut c.people.require_dpop),
+        SettingValue::Switch(|c| &mut c.sso.require_dpop),
     ),
     key(
         "replay",
         "retention",
-        SettingValue::Retention(|c| &mut c.rehearsal.keep),
+        SettingValue::Retention(|c| &mut c.replay.keep),
     ),
     key(
         "replay",
         "bytes",
-        SettingValue::Size(|c| &mut c.rehearsal.bytes),
+        SettingValue::Size(|c| &mut c.replay.bytes),
     ),
     key(
         "export",
@@ -478,7 +470,7 @@ impl Config {
             SettingValue::List(slot, words) => *slot(self) = list(given, words)?,
             SettingValue::Mode(slot) => {
                 *slot(self) = text(given)
-                    .and_then(ProgramMode::named)
+                    .and_then(StdioMode::named)
                     .ok_or("`off`, `confined` or `unconfined`")?;
             }
             SettingValue::OptionAddress(slot) => *slot(self) = Some(address(given)?),

@@ -227,12 +227,12 @@ impl ConfigLayers {
     fn missing(&self) -> Option<(&'static str, &'static str)> {
         let Config {
             tls,
-            people,
+            sso,
             bootstrap,
             ..
         } = &self.config;
         let has_certificate = tls.certificate.is_some();
-        let is_public = people.listen.as_ref().is_some_and(|at| !at.is_loopback());
+        let is_public = sso.listen.as_ref().is_some_and(|at| !at.is_loopback());
         let needs = [
             (
                 has_certificate && tls.key.is_none(),
@@ -255,9 +255,9 @@ impl ConfigLayers {
                 "upstream.proxy",
                 "upstream.proxy_credentials",
             ),
-            (is_public && people.url.is_none(), "sso.url", "sso.listen"),
+            (is_public && sso.url.is_none(), "sso.url", "sso.listen"),
             (
-                people.url.is_some() && people.listen.is_none(),
+                sso.url.is_some() && sso.listen.is_none(),
                 "sso.listen",
                 "sso.url",
             ),

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 /// The `[replay]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RehearsalSettings {
+pub struct ReplaySettings {
     /// If set, this node captures arguments, and retains payloads for at least this long.
     pub keep: Option<Duration>,
     /// Limits the files of the node-local store that earlier releases wrote.
     pub bytes: usize,
 }
 
-impl Default for RehearsalSettings {
+impl Default for ReplaySettings {
     fn default() -> Self {
         Self {
             keep: None,

@@ -6,7 +6,7 @@ use super::Address;
 
 /// The `[sso]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct People {
+pub struct SsoSettings {
     /// `None` disables the SSO listener.
     pub listen: Option<Address>,
     /// The public URL, the same for all nodes. If `None`, the local address of `listen` is used.
@@ -27,7 +27,7 @@ pub struct People {
     pub require_dpop: bool,
 }
 
-impl Default for People {
+impl Default for SsoSettings {
     fn default() -> Self {
         Self {
             listen: None,

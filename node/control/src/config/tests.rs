@@ -18,7 +18,7 @@ fn read_with(text: &str, variables: &[(&str, &str)]) -> Result<Config, ConfigErr
 }
 
 #[test]
-fn what_is_not_written_keeps_its_default() {
+fn omitted_settings_keep_their_defaults() {
     let config = read(LEAST).unwrap();
     assert_eq!(config.listen.data.to_string(), "127.0.0.1:7300");
     assert_eq!(config.listen.admin.to_string(), "127.0.0.1:7301");
@@ -47,7 +47,7 @@ fn every_key_is_read_back_as_it_was_written() {
 }
 
 #[test]
-fn a_new_nodes_file_names_only_what_it_must() {
+fn a_new_config_file_has_only_the_required_sections() {
     let text = read(LEAST).unwrap().write();
     assert!(
         text.contains("[listen]\ndata = \"127.0.0.1:7300\""),
@@ -296,7 +296,7 @@ const FORMER: &str = "[programs]\nmode = \"confined\"\n[people]\nlisten = \"127.
 fn former_names_in_a_file_mean_the_same_and_are_not_written() {
     let config = read(&format!("{LEAST}{FORMER}")).unwrap();
     assert_eq!(config, read(&format!("{LEAST}{CURRENT}")).unwrap());
-    assert_eq!(config.rehearsal.keep, Some(Duration::from_hours(7 * 24)));
+    assert_eq!(config.replay.keep, Some(Duration::from_hours(7 * 24)));
     let text = config.write();
     for section in ["[programs]", "[people]", "[deadlines]", "[rehearsal]"] {
         assert!(!text.contains(section), "{text}");

@@ -8,24 +8,24 @@ use super::Address;
 
 /// A validator for a string setting, and the description of its valid values.
 #[derive(Debug)]
-pub(super) struct Words {
+pub(super) struct TextValidator {
     pub(super) good: fn(&str) -> bool,
     pub(super) wanted: &'static str,
 }
 
-pub(super) const FILE: Words = Words {
+pub(super) const FILE: TextValidator = TextValidator {
     good: |text| text.starts_with('/'),
     wanted: "an absolute path, such as `/etc/tollbook/tls.crt`",
 };
-pub(super) const FOLDER: Words = Words {
+pub(super) const FOLDER: TextValidator = TextValidator {
     good: FILE.good,
     wanted: "the absolute path of a folder, such as `/var/log/tollbook`",
 };
-pub(super) const COLLECTOR: Words = Words {
+pub(super) const COLLECTOR: TextValidator = TextValidator {
     good: |text| Target::parse(text).is_ok() && !text.contains(['?', '{']),
     wanted: "the URL of an OTLP/HTTP collector without a query, such as `http://127.0.0.1:4318`",
 };
-pub(super) const COLLECTOR_HEADER: Words = Words {
+pub(super) const COLLECTOR_HEADER: TextValidator = TextValidator {
     good: |text| {
         let is_shared =
             |one: &Reference| !matches!(one, Reference::Own(_) | Reference::Exchange(_));
@@ -34,57 +34,57 @@ pub(super) const COLLECTOR_HEADER: Words = Words {
     wanted: "headers whose values are references, such as \
              `[\"Authorization: Bearer {file:/etc/tollbook/otlp.token}\"]`",
 };
-pub(super) const BOOTSTRAP_NODE: Words = Words {
+pub(super) const BOOTSTRAP_NODE: TextValidator = TextValidator {
     good: |text| super::bootstrap::member(text).is_some(),
     wanted: "a list of NAME=HOST:PORT, such as `[\"node-1=10.0.0.1:7302\"]`",
 };
-pub(super) const BOOTSTRAP_ORIGIN: Words = Words {
+pub(super) const BOOTSTRAP_ORIGIN: TextValidator = TextValidator {
     good: |text| text.len() <= 150 && is_log_origin(text),
     wanted: "a name without spaces or `+`, such as `acme.example`",
 };
-pub(super) const HOST: Words = Words {
+pub(super) const HOST: TextValidator = TextValidator {
     good: is_host,
     wanted: "names without a port, like `mcp.example` or `::1`",
 };
-pub(super) const LEVEL: Words = Words {
+pub(super) const LEVEL: TextValidator = TextValidator {
     good: |text| !text.is_empty(),
     wanted: "a level such as `info`",
 };
-pub(super) const NAME: Words = Words {
+pub(super) const NAME: TextValidator = TextValidator {
     good: is_name,
     wanted: "1 to 64 letters, digits, `.`, `-` or `_`, such as `node-1`",
 };
-pub(super) const NETWORK: Words = Words {
+pub(super) const NETWORK: TextValidator = TextValidator {
     good: |text| parse_network(text).is_some(),
     wanted: "networks or addresses, such as `10.0.0.0/8`",
 };
-pub(super) const ORIGIN: Words = Words {
+pub(super) const ORIGIN: TextValidator = TextValidator {
     good: is_origin,
     wanted: "origins like `https://app.example`",
 };
-pub(super) const LOG_ORIGIN: Words = Words {
+pub(super) const LOG_ORIGIN: TextValidator = TextValidator {
     good: is_log_origin,
     wanted: "a name without spaces or `+`, such as `acme.example/tollbook/<uuid>`",
 };
-pub(super) const SEAL_KEY: Words = Words {
+pub(super) const SEAL_KEY: TextValidator = TextValidator {
     good: |text| Reference::parse(text).is_ok_and(|reference| !reference.is_kept()),
     wanted: "`file:PATH`, `cred:NAME` or `env:VARIABLE`, holding a key in the format of \
          `keys/seal.key`",
 };
-pub(super) const PROXY_CREDENTIALS: Words = Words {
+pub(super) const PROXY_CREDENTIALS: TextValidator = TextValidator {
     good: SEAL_KEY.good,
     wanted: "`file:PATH`, `cred:NAME` or `env:VARIABLE`, which holds `NAME:PASSWORD`",
 };
-pub(super) const PROGRAM: Words = Words {
+pub(super) const PLUGIN: TextValidator = TextValidator {
     good: |text| text.starts_with('/'),
     wanted: "the absolute path of an executable, such as `/usr/local/bin/seal`",
 };
-pub(super) const PEOPLE_URL: Words = Words {
+pub(super) const SSO_URL: TextValidator = TextValidator {
     good: is_sso_url,
     wanted: "an `https` URL such as `https://mcp.acme.example` or `https://acme.example/tollbook`, \
              whose path does not begin like one of the gateway's own, such as `/mcp`",
 };
-pub(super) const PUBLIC_URL: Words = Words {
+pub(super) const PUBLIC_URL: TextValidator = TextValidator {
     good: is_origin,
     wanted: "a URL without a path, such as `https://mcp.example`",
 };

@@ -1,6 +1,6 @@
 //! Parses a value as the type of its setting. An error describes the valid values.
 
-use super::text_formats::Words;
+use super::text_formats::TextValidator;
 use super::{Address, GivenValue, read_size};
 
 const COUNT_MAX: usize = 1 << 20;
@@ -30,7 +30,10 @@ pub(super) fn count(given: &GivenValue<'_>) -> Result<usize, &'static str> {
         .ok_or(WANTED_COUNT)
 }
 
-pub(super) fn list(given: &GivenValue<'_>, words: &Words) -> Result<Vec<String>, &'static str> {
+pub(super) fn list(
+    given: &GivenValue<'_>,
+    words: &TextValidator,
+) -> Result<Vec<String>, &'static str> {
     match given {
         GivenValue::List(items) if items.iter().all(|item| (words.good)(item)) => {
             Ok(items.iter().map(|item| (*item).to_owned()).collect())
@@ -50,7 +53,7 @@ pub(super) fn text<'a>(given: &GivenValue<'a>) -> Option<&'a str> {
     }
 }
 
-pub(super) fn word(given: &GivenValue<'_>, words: &Words) -> Result<String, &'static str> {
+pub(super) fn word(given: &GivenValue<'_>, words: &TextValidator) -> Result<String, &'static str> {
     text(given)
         .filter(|text| (words.good)(text))
         .map(str::to_owned)

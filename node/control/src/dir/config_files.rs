@@ -7,7 +7,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use super::{CONFIG, Dir, DirError, io_error, read_bytes, remove, write_whole};
+use super::{CONFIG, Dir, DirError, io_error, read_bytes, remove, write_atomically};
 use crate::config::{Config, ConfigLayers};
 
 const RECORD: &str = "config.path";
@@ -79,7 +79,7 @@ impl Dir {
         let record = self.path(RECORD);
         match &self.config_file {
             ConfigFile::Given(Some(file)) => {
-                write_whole(&record, file.as_os_str().as_bytes(), 0o644)
+                write_atomically(&record, file.as_os_str().as_bytes(), 0o644)
             }
             ConfigFile::Given(None) => remove(&record),
             ConfigFile::Recorded => Ok(()),

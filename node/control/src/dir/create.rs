@@ -14,7 +14,7 @@ use tollbook_raft::PeerKey;
 
 use super::{ADMIN_HASHES, ADMIN_TOKEN, CONFIG, KEYS, LOG_KEY, SESSION_KEY, TRUST};
 use super::{AdminHashes, ClusterKeys, Dir, DirError, Lock};
-use super::{io_error, make_dir, read_if_there, remove, write_whole};
+use super::{io_error, make_dir, read_if_there, remove, write_atomically};
 use crate::config::Config;
 
 /// The peer key of a node that initialises itself. It is the first file written and is removed at
@@ -30,13 +30,13 @@ const LEFTOVERS: [&str; 2] = ["lost+found", "joining.key.new"];
 /// A crash leaves a directory without `tollbook.toml`, which is written last: `open` reports it as
 /// incomplete, and `init` as not empty. Nothing was signed with its keys.
 #[derive(Debug)]
-pub struct Making {
+pub struct DataDirBuilder {
     dir: Dir,
     made_root: bool,
     keep: bool,
 }
 
-impl Making {
+impl DataDirBuilder {
     /// Creates the directory and the node's cosigning key. Fails if the directory is not empty.
     pub fn begin(root: &Path, name: &str) -> Result<Self, DirError> {
         let dir = Dir::at(root);
@@ -50,9 +50,10 @@ impl Making {
         Ok(making)
     }
 
-    /// As [`Making::begin`], for a node that initialises itself and may be restarted at any point.
-    /// It continues an unfinished directory and never removes one, so that a node which the cluster
-    /// has admitted asks again with the same keys. Returns the key for its peer certificate too.
+    /// As [`DataDirBuilder::begin`], for a node that initialises itself and may be restarted at any
+    /// point. It continues an unfinished directory and never removes one, so that a node which the
+    /// cluster has admitted asks again with the same keys. Returns the key for its peer certificate
+    /// too.
     pub fn resume(root: &Path, name: &str) -> Result<(Self, PeerKey, Lock), DirError> {
         let dir = Dir::at(root);
         let path = dir.path(JOINING_KEY);
@@ -70,7 +71,7 @@ impl Making {
         }
         let key = unfinished.map_or_else(PeerKey::generate, |text| PeerKey::from_pem(&text));
         let key = key.map_err(|error| io_error("make", &path, io::Error::other(error)))?;
-        write_whole(&path, key.to_pem().as_bytes(), 0o600)?;
+        write_atomically(&path, key.to_pem().as_bytes(), 0o600)?;
         dir.remove_peer_keys()?;
         let making = Self {
             dir,
@@ -102,26 +103,26 @@ impl Making {
     pub fn finish(mut self, config: &Config, keys: &ClusterKeys) -> Result<Dir, DirError> {
         let dir = &self.dir;
         let log_key = keys.log.to_secret_text();
-        write_whole(&dir.path(LOG_KEY), log_key.as_bytes(), 0o600)?;
-        write_whole(&dir.path(SESSION_KEY), &*keys.session, 0o600)?;
+        write_atomically(&dir.path(LOG_KEY), log_key.as_bytes(), 0o600)?;
+        write_atomically(&dir.path(SESSION_KEY), &*keys.session, 0o600)?;
         if let Some(seal) = keys.seal.as_ref().filter(|_| config.seal.key.is_none()) {
-            dir.keep_seal_keys(std::slice::from_ref(seal))?;
+            dir.store_seal_keys(std::slice::from_ref(seal))?;
         }
         let admin = Token::generate(TokenClass::Admin).map_err(DirError::Random)?;
         let hashes = AdminHashes(vec![(admin.id(), admin.hash())]);
-        write_whole(&dir.path(ADMIN_HASHES), hashes.write().as_bytes(), 0o600)?;
+        write_atomically(&dir.path(ADMIN_HASHES), hashes.write().as_bytes(), 0o600)?;
         let text = Zeroizing::new(format!("{}\n", admin.expose()));
-        write_whole(&dir.path(ADMIN_TOKEN), text.as_bytes(), 0o600)?;
+        write_atomically(&dir.path(ADMIN_TOKEN), text.as_bytes(), 0o600)?;
         let trusted = trust::single_signer_text(&keys.log.verifier());
-        write_whole(&dir.path(TRUST), trusted.as_bytes(), 0o644)?;
-        write_whole(&dir.path(CONFIG), config.write().as_bytes(), 0o644)?;
+        write_atomically(&dir.path(TRUST), trusted.as_bytes(), 0o644)?;
+        write_atomically(&dir.path(CONFIG), config.write().as_bytes(), 0o644)?;
         self.keep = true;
         remove(&self.dir.path(JOINING_KEY))?;
         Ok(self.dir.clone())
     }
 }
 
-impl Drop for Making {
+impl Drop for DataDirBuilder {
     fn drop(&mut self) {
         if self.keep {
             return;

@@ -10,9 +10,9 @@ use std::path::PathBuf;
 use futures_util::future::BoxFuture;
 
 use tollbook_audit::{hex, unhex};
-use tollbook_raft::{Divergence, Notebook, NotebookError, PromiseError, Root};
+use tollbook_raft::{Divergence, PromiseError, Root, SigningStore, SigningStoreError};
 
-use super::{DIVERGED, Dir, DirError, MAX_SIGNED, io_error, read_secret, write_whole};
+use super::{DIVERGED, Dir, DirError, MAX_SIGNED, io_error, read_secret, write_atomically};
 
 const FIRST_LINE: &str = "tollbook max_signed 1";
 
@@ -64,12 +64,12 @@ impl Dir {
         }
         // A crash after this leaves a size that was never signed: signing it later, with the same
         // root, is allowed.
-        write_whole(&self.path(MAX_SIGNED), next.write().as_bytes(), 0o600)
+        write_atomically(&self.path(MAX_SIGNED), next.write().as_bytes(), 0o600)
     }
 
     /// Stores two different roots for one size, and the checkpoint that carried one of them, for
     /// later investigation. Blocks.
-    pub fn keep_divergence(&self, divergence: &Divergence) -> Result<(), DirError> {
+    pub fn store_divergence(&self, divergence: &Divergence) -> Result<(), DirError> {
         let Divergence {
             size,
             own,
@@ -83,7 +83,7 @@ impl Dir {
             hex(other),
             note.as_deref().unwrap_or_default()
         );
-        write_whole(&self.divergence(), text.as_bytes(), 0o600)
+        write_atomically(&self.divergence(), text.as_bytes(), 0o600)
     }
 
     /// The path of the file that records a divergence. It exists only if one was found.
@@ -118,7 +118,7 @@ impl Dir {
 }
 
 /// The files are written on blocking threads. Dropping a future does not cancel its write.
-impl Notebook for Dir {
+impl SigningStore for Dir {
     fn promise(&self, size: u64, root: Root) -> BoxFuture<'static, Result<(), PromiseError>> {
         let dir = self.clone();
         let written = tokio::task::spawn_blocking(move || dir.promise(size, &root));
@@ -128,20 +128,23 @@ impl Notebook for Dir {
         })
     }
 
-    fn keep(&self, size: u64, note: String) -> BoxFuture<'static, Result<(), NotebookError>> {
+    fn keep(&self, size: u64, note: String) -> BoxFuture<'static, Result<(), SigningStoreError>> {
         let dir = self.clone();
         write(move || dir.keep_note(size, &note))
     }
 
-    fn diverged(&self, divergence: Divergence) -> BoxFuture<'static, Result<(), NotebookError>> {
+    fn diverged(
+        &self,
+        divergence: Divergence,
+    ) -> BoxFuture<'static, Result<(), SigningStoreError>> {
         let dir = self.clone();
-        write(move || dir.keep_divergence(&divergence))
+        write(move || dir.store_divergence(&divergence))
     }
 }
 
 fn write(
     write: impl FnOnce() -> Result<(), DirError> + Send + 'static,
-) -> BoxFuture<'static, Result<(), NotebookError>> {
+) -> BoxFuture<'static, Result<(), SigningStoreError>> {
     let written = tokio::task::spawn_blocking(write);
     Box::pin(async move { Ok(written.await??) })
 }

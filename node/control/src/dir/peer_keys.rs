@@ -15,7 +15,7 @@ use tollbook_audit::note;
 use tollbook_raft::{Authority, CERTIFICATE_LIFE, PeerIdentity, PeerKey, cluster_id};
 use tollbook_state::command::Micros;
 
-use super::{Dir, DirError, read_secret, remove, write_whole};
+use super::{Dir, DirError, read_secret, remove, write_atomically};
 use crate::config::Config;
 
 const AUTHORITY: &str = "keys/ca.pem";
@@ -50,13 +50,13 @@ impl Dir {
     }
 
     /// Replaces this node's peer identity. Durable on return. Blocks.
-    pub fn keep_identity(&self, identity: &PeerIdentity) -> Result<(), DirError> {
-        write_whole(&self.path(IDENTITY), identity.to_pem().as_bytes(), 0o600)
+    pub fn store_peer_identity(&self, identity: &PeerIdentity) -> Result<(), DirError> {
+        write_atomically(&self.path(IDENTITY), identity.to_pem().as_bytes(), 0o600)
     }
 
     /// Stores the cluster CA. Durable on return. Blocks.
-    pub fn keep_authority(&self, text: &str) -> Result<(), DirError> {
-        write_whole(&self.path(AUTHORITY), text.as_bytes(), 0o600)
+    pub fn store_cluster_ca(&self, text: &str) -> Result<(), DirError> {
+        write_atomically(&self.path(AUTHORITY), text.as_bytes(), 0o600)
     }
 
     /// The new CA, if a rotation is in progress.
@@ -76,13 +76,13 @@ impl Dir {
     }
 
     /// Stores the new CA of a rotation. Durable on return. Blocks.
-    pub(crate) fn keep_next_authority(&self, text: &str) -> Result<(), DirError> {
-        write_whole(&self.path(NEXT_AUTHORITY), text.as_bytes(), 0o600)
+    pub(crate) fn store_next_cluster_ca(&self, text: &str) -> Result<(), DirError> {
+        write_atomically(&self.path(NEXT_AUTHORITY), text.as_bytes(), 0o600)
     }
 
     /// Removes the new CA's file after a rotation. Safe to repeat. If a crash leaves the file, the
     /// next rotation just uses the same CA again.
-    pub(crate) fn forget_next_authority(&self) -> Result<(), DirError> {
+    pub(crate) fn remove_next_cluster_ca(&self) -> Result<(), DirError> {
         remove(&self.path(NEXT_AUTHORITY))
     }
 
@@ -125,8 +125,8 @@ impl Dir {
         })?;
         // A crash between these writes leaves a certificate without its CA, which the next start
         // reports. No other node has seen either.
-        self.keep_identity(&identity)?;
-        self.keep_authority(&authority.to_pem())
+        self.store_peer_identity(&identity)?;
+        self.store_cluster_ca(&authority.to_pem())
     }
 
     /// The key that this node cosigns checkpoints with.
@@ -159,13 +159,13 @@ impl Dir {
             path: path.clone(),
             what: "the node's name is not a valid key name",
         })?;
-        write_whole(&path, key.to_secret_text().as_bytes(), 0o600)
+        write_atomically(&path, key.to_secret_text().as_bytes(), 0o600)
     }
 
     /// Records that a peer has seen a later start of this directory. The node must not start again:
     /// with a higher start count, it would look newer than the state that it has lost. Blocks.
     pub fn mark_rolled_back(&self, why: &str) -> Result<(), DirError> {
-        write_whole(
+        write_atomically(
             &self.path(ROLLED_BACK),
             format!("{why}\n").as_bytes(),
             0o600,
@@ -195,7 +195,7 @@ impl Dir {
             Err(error) => return Err(error),
         };
         let next: u64 = u64::saturating_add(last, 1);
-        write_whole(&path, format!("{next}\n").as_bytes(), 0o600)?;
+        write_atomically(&path, format!("{next}\n").as_bytes(), 0o600)?;
         Ok(next)
     }
 }

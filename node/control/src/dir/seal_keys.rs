@@ -11,7 +11,7 @@ use tollbook_gate::token::{Token, TokenClass};
 use tollbook_upstream::secret::Reference;
 
 use super::modes::OTHERS;
-use super::{ClusterKeys, Dir, DirError, SEAL_KEY, read_secret, write_whole};
+use super::{ClusterKeys, Dir, DirError, SEAL_KEY, read_secret, write_atomically};
 use crate::config::Config;
 
 /// Parses the keys in a file's text, newest first. `None` if there is no key, or an invalid line.
@@ -82,12 +82,12 @@ impl Dir {
     }
 
     /// Stores these keys, newest first. Blocks.
-    pub fn keep_seal_keys(&self, keys: &[Token]) -> Result<(), DirError> {
+    pub fn store_seal_keys(&self, keys: &[Token]) -> Result<(), DirError> {
         let mut text = Zeroizing::new(String::new());
         for key in keys {
             text.push_str(key.expose());
             text.push('\n');
         }
-        write_whole(&self.path(SEAL_KEY), text.as_bytes(), 0o600)
+        write_atomically(&self.path(SEAL_KEY), text.as_bytes(), 0o600)
     }
 }

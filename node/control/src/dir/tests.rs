@@ -20,7 +20,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn a_made_directory_opens_and_keeps_its_secrets_to_itself() {
+fn a_new_directory_opens_and_its_secrets_are_private() {
     let (_space, dir) = made();
     let dir = Dir::open(dir.root()).unwrap();
     assert_eq!(mode(dir.root()), 0o700);
@@ -39,8 +39,8 @@ fn a_made_directory_opens_and_keeps_its_secrets_to_itself() {
 }
 
 #[tokio::test]
-async fn as_a_notebook_it_promises_once_and_keeps_what_contradicts() {
-    use tollbook_raft::{Divergence, Notebook as _, PromiseError};
+async fn conflicting_roots_are_rejected_and_a_divergence_is_stored() {
+    use tollbook_raft::{Divergence, PromiseError, SigningStore as _};
     let (_space, dir) = made();
     assert!(dir.promise(5, [1; 32]).await.is_ok());
     assert!(dir.promise(5, [1; 32]).await.is_ok());
@@ -54,7 +54,7 @@ async fn as_a_notebook_it_promises_once_and_keeps_what_contradicts() {
         matches!(smaller, PromiseError::Smaller { promised: 5 }),
         "{smaller}"
     );
-    write_whole(&dir.path(MAX_SIGNED), b"x", 0o600).unwrap();
+    write_atomically(&dir.path(MAX_SIGNED), b"x", 0o600).unwrap();
     let failed = dir.promise(6, [1; 32]).await.unwrap_err();
     assert!(matches!(failed, PromiseError::Failed(_)), "{failed}");
 
@@ -86,7 +86,7 @@ async fn as_a_notebook_it_promises_once_and_keeps_what_contradicts() {
 }
 
 #[test]
-fn the_trust_file_is_written_where_it_says_something_else() {
+fn the_trust_file_is_rewritten_only_if_it_changes() {
     let (_space, dir) = made();
     let before = fs::metadata(dir.trust_policy()).unwrap();
     let text = fs::read_to_string(dir.trust_policy()).unwrap();
@@ -125,7 +125,7 @@ fn two_nodes_share_no_key() {
 }
 
 #[test]
-fn init_refuses_what_is_not_empty_and_changes_nothing_there() {
+fn init_rejects_a_non_empty_directory_and_leaves_it_unchanged() {
     let (_space, dir) = made();
     let before = fs::read(dir.path(LOG_KEY)).unwrap();
     let error = Dir::init(dir.root(), &config()).unwrap_err();
@@ -134,7 +134,7 @@ fn init_refuses_what_is_not_empty_and_changes_nothing_there() {
     // A single file makes a directory non-empty, and a file is rejected as the root.
     let space = TempDir::new().unwrap();
     let file = space.path().join("x");
-    write_whole(&file, b"", 0o644).unwrap();
+    write_atomically(&file, b"", 0o644).unwrap();
     assert!(matches!(
         Dir::init(space.path(), &config()),
         Err(DirError::NotEmpty { .. })
@@ -147,7 +147,7 @@ fn init_refuses_what_is_not_empty_and_changes_nothing_there() {
 }
 
 #[test]
-fn an_empty_directory_is_filled_where_it_stands() {
+fn an_existing_empty_directory_is_initialized_in_place() {
     let space = TempDir::new().unwrap();
     Dir::init(space.path(), &config()).unwrap();
     assert_eq!(mode(space.path()), 0o700);
@@ -164,7 +164,7 @@ fn an_init_that_fails_leaves_nothing() {
 }
 
 #[test]
-fn a_directory_that_is_not_whole_is_refused_by_name() {
+fn an_incomplete_directory_is_rejected_with_the_missing_path() {
     for needed in NEEDED {
         let (_space, dir) = made();
         fs::remove_file(dir.path(needed)).unwrap();
@@ -182,7 +182,7 @@ fn a_directory_that_is_not_whole_is_refused_by_name() {
 fn a_secret_that_others_may_read_is_refused() {
     for secret in SECRET {
         let (_space, dir) = made();
-        dir.keep_next_authority("").unwrap();
+        dir.store_next_cluster_ca("").unwrap();
         let path = dir.path(secret);
         let open = mode(&path) | 0o040;
         fs::set_permissions(&path, fs::Permissions::from_mode(open)).unwrap();
@@ -202,7 +202,7 @@ fn damaged_keys_are_told_apart_from_missing_ones() {
         (ADMIN_HASHES, b""),
         (ADMIN_HASHES, b"short 00\n"),
     ] {
-        write_whole(&dir.path(name), bytes, 0o600).unwrap();
+        write_atomically(&dir.path(name), bytes, 0o600).unwrap();
     }
     assert!(matches!(dir.log_key(), Err(DirError::Damaged { .. })));
     assert!(matches!(dir.session_key(), Err(DirError::Damaged { .. })));
@@ -233,12 +233,12 @@ fn the_run_file_is_there_while_the_node_serves() {
     dir.remove_run().unwrap();
     dir.remove_run().unwrap();
     assert_eq!(dir.run().unwrap(), None);
-    write_whole(&dir.path(RUN), b"{", 0o600).unwrap();
+    write_atomically(&dir.path(RUN), b"{", 0o600).unwrap();
     assert!(matches!(dir.run(), Err(DirError::Damaged { .. })));
 }
 
 #[test]
-fn what_was_signed_is_never_signed_otherwise() {
+fn a_smaller_size_or_a_different_root_is_never_signed() {
     let (_space, dir) = made();
     let promise = |size, byte| dir.promise_signed(size, &[byte; 32]);
     assert_eq!(dir.max_signed().unwrap(), None);
@@ -263,14 +263,14 @@ fn what_was_signed_is_never_signed_otherwise() {
 }
 
 #[test]
-fn every_changed_byte_of_what_was_signed_is_noticed() {
+fn every_corrupted_byte_of_max_signed_is_detected() {
     let (_space, dir) = made();
     dir.promise_signed(1234, &[0xab; 32]).unwrap();
     let good = fs::read(dir.path(MAX_SIGNED)).unwrap();
     for at in 0..good.len() {
         let mut bad = good.clone();
         bad[at] ^= 1;
-        write_whole(&dir.path(MAX_SIGNED), &bad, 0o600).unwrap();
+        write_atomically(&dir.path(MAX_SIGNED), &bad, 0o600).unwrap();
         assert!(dir.max_signed().is_err(), "byte {at}");
         assert!(dir.promise_signed(9999, &[0; 32]).is_err());
     }
@@ -292,7 +292,7 @@ fn a_token_file_holds_one_token_however_it_was_saved() {
         (format!("{0}\n{0}\n", token.expose()), false),
         (String::new(), false),
     ] {
-        write_whole(&path, text.as_bytes(), 0o600).unwrap();
+        write_atomically(&path, text.as_bytes(), 0o600).unwrap();
         assert_eq!(
             read_token(&path, TokenClass::Admin).is_ok(),
             good,
@@ -301,9 +301,9 @@ fn a_token_file_holds_one_token_however_it_was_saved() {
     }
     let utf16 = format!("\u{feff}{}\r\n", token.expose());
     let utf16: Vec<u8> = utf16.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    write_whole(&path, &utf16, 0o600).unwrap();
+    write_atomically(&path, &utf16, 0o600).unwrap();
     assert!(read_token(&path, TokenClass::Admin).is_ok());
-    write_whole(&path, token.expose().as_bytes(), 0o600).unwrap();
+    write_atomically(&path, token.expose().as_bytes(), 0o600).unwrap();
     assert!(matches!(
         read_token(&path, TokenClass::Grant),
         Err(DirError::Token {
@@ -314,7 +314,7 @@ fn a_token_file_holds_one_token_however_it_was_saved() {
 }
 
 #[test]
-fn a_kept_note_is_there_under_its_size_and_as_the_newest() {
+fn a_checkpoint_is_stored_under_its_size_and_as_the_newest() {
     let (_space, dir) = made();
     dir.keep_note(5, "five").unwrap();
     dir.keep_note(9, "nine").unwrap();
@@ -353,7 +353,7 @@ fn keys_for_peers_are_made_once() {
 }
 
 #[test]
-fn a_directory_that_was_set_back_is_not_started_again() {
+fn a_rolled_back_directory_is_not_started_again() {
     let space = tempfile::tempdir().unwrap();
     let dir = Dir::init(&space.path().join("node"), &config()).unwrap();
     assert_eq!(

@@ -6,7 +6,7 @@ use tollbook_raft::{Member, NodeId};
 use tollbook_state::{Micros, State};
 
 use super::{DAY_SECONDS, Diagnosis};
-use crate::cluster::status::{NodeReport, Probe};
+use crate::cluster::status::{NodeReport, NodeStatusProbe};
 use crate::config::current_name;
 use crate::times::time;
 
@@ -15,7 +15,10 @@ const CLOCK_MICROS_MAX: u64 = 2_000_000;
 /// Nodes renew their peer certificates ten days before they expire.
 const PEER_CERTIFICATE_DAYS_MIN: u64 = 7;
 
-pub(super) fn check(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<Diagnosis> {
+pub(super) fn check(
+    probe: &NodeStatusProbe,
+    reports: &BTreeMap<NodeId, NodeReport>,
+) -> Vec<Diagnosis> {
     let (status, now) = (probe.cluster.status(), probe.identity.clock.wall());
     let (mut found, mut answered) = (Vec::new(), Vec::new());
     for (id, member) in &status.members {

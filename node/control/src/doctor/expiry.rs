@@ -1,23 +1,25 @@
 //! Checks for expiring credentials with which the gateway authenticates to upstream servers.
 
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 
 use super::Diagnosis;
 use crate::client_certificates::stored_fault;
 use crate::oauth::broker;
 
-pub(super) fn check(gate: &Gate) -> Vec<Diagnosis> {
-    let (now, mut found) = (gate.clock.wall(), Vec::new());
-    let servers: Vec<_> = gate
+pub(super) fn check(gateway: &Gateway) -> Vec<Diagnosis> {
+    let (now, mut found) = (gateway.clock.wall(), Vec::new());
+    let servers: Vec<_> = gateway
         .replica
         .read(|state| state.servers().cloned().collect());
     for server in servers {
-        let expiry = gate.replica.read(|state| broker::expiry(state, &server.id));
+        let expiry = gateway
+            .replica
+            .read(|state| broker::expiry(state, &server.id));
         if let Some(expiry) = expiry.filter(|expiry| expiry.is_near(now)) {
             found.push(Diagnosis::warning("upstream", expiry.warning(&server.name)));
         }
         let certificate = server.upstream.client_certificate();
-        if let Some(fault) = certificate.and_then(|it| stored_fault(gate, it, now)) {
+        if let Some(fault) = certificate.and_then(|it| stored_fault(gateway, it, now)) {
             let message = format!("server `{}`: {fault}", server.name);
             found.push(Diagnosis::error("upstream", message));
         }

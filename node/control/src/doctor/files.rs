@@ -18,7 +18,7 @@ use tollbook_upstream::with_causes;
 use super::{DAY_SECONDS, Diagnosis, disk};
 use crate::certificates::Certificates;
 use crate::cluster::bootstrap;
-use crate::config::{Config, ProgramMode, current_name};
+use crate::config::{Config, StdioMode, current_name};
 use crate::dir::{Dir, DirError};
 use crate::reload::Reloader;
 
@@ -81,7 +81,7 @@ pub fn check_config(config: &Config) -> Vec<Diagnosis> {
     let listeners = [
         ("listen.data", Some(&config.listen.data), has_tls),
         ("listen.admin", Some(&config.listen.admin), config.tls.admin),
-        ("sso.listen", config.people.listen.as_ref(), has_tls),
+        ("sso.listen", config.sso.listen.as_ref(), has_tls),
     ];
     for (key, address, has_tls) in listeners {
         // A host name may resolve to a loopback address; the node checks that when it starts.
@@ -127,9 +127,9 @@ fn check_mode(file: &Path, forbidden: u32, verb: &str, change: &str) -> Option<D
 }
 
 fn check_sandbox(config: &Config) -> Option<Diagnosis> {
-    match config.programs.mode {
-        ProgramMode::Off => None,
-        ProgramMode::Confined => check_landlock().err().map(|_| {
+    match config.stdio.mode {
+        StdioMode::Off => None,
+        StdioMode::Sandboxed => check_landlock().err().map(|_| {
             Diagnosis::error(
                 "landlock",
                 "Landlock is not available, so no stdio server can start; use Linux 5.13 or newer \
@@ -137,7 +137,7 @@ fn check_sandbox(config: &Config) -> Option<Diagnosis> {
                  the service unit or the container's seccomp profile",
             )
         }),
-        ProgramMode::Unconfined => Some(Diagnosis::warning(
+        StdioMode::Unconfined => Some(Diagnosis::warning(
             "landlock",
             "stdio servers run without a sandbox and can read this node's keys; set `stdio.mode = \
              \"confined\"`",

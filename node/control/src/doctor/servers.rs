@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 use tollbook_state::command::Upstream;
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::{ConnectFailure, with_causes};
 
 use super::Diagnosis;
-use crate::config::ProgramMode;
+use crate::config::StdioMode;
 
 const AT_ONCE: usize = 64;
 /// The timeout for all servers together. The CLI waits 60 seconds for a response.
 const CHECKED_WITHIN: Duration = Duration::from_secs(30);
 
-pub(super) async fn check(gate: &Gate) -> Vec<Diagnosis> {
+pub(super) async fn check(gateway: &Gateway) -> Vec<Diagnosis> {
     // The cluster checks have already reported these.
-    let outages = gate.outages();
-    let servers: Vec<(String, Upstream, Option<String>)> = gate.replica.read(|state| {
+    let outages = gateway.outages();
+    let servers: Vec<(String, Upstream, Option<String>)> = gateway.replica.read(|state| {
         let all = state
             .servers()
             .filter(|one| !outages.contains_key(&one.name));
@@ -28,7 +28,7 @@ pub(super) async fn check(gate: &Gate) -> Vec<Diagnosis> {
             (
                 one.name.clone(),
                 one.upstream.clone(),
-                gate.health.list_failure(one),
+                gateway.health.list_failure(one),
             )
         })
         .collect()
@@ -36,7 +36,7 @@ pub(super) async fn check(gate: &Gate) -> Vec<Diagnosis> {
     let total = servers.len();
     let checks = stream::iter(servers)
         .map(|(name, upstream, failure)| async move {
-            (unreachable(gate, &name, &upstream).await, failure)
+            (unreachable(gateway, &name, &upstream).await, failure)
         })
         .buffer_unordered(AT_ONCE)
         .take_until(tokio::time::sleep(CHECKED_WITHIN));
@@ -57,7 +57,11 @@ pub(super) async fn check(gate: &Gate) -> Vec<Diagnosis> {
 }
 
 /// Why this node cannot reach a server, and what to do; none if it can.
-pub(crate) async fn unreachable(gate: &Gate, name: &str, upstream: &Upstream) -> Option<String> {
+pub(crate) async fn unreachable(
+    gateway: &Gateway,
+    name: &str,
+    upstream: &Upstream,
+) -> Option<String> {
     let route = match Route::new(upstream) {
         Ok(route) => route,
         Err(error) => return Some(format!("server `{name}`: {}", with_causes(&error))),
@@ -67,9 +71,9 @@ pub(crate) async fn unreachable(gate: &Gate, name: &str, upstream: &Upstream) ->
             "server `{name}` is a stdio server, but stdio servers are disabled on this node; set \
              `stdio.mode = \"confined\"` and restart it"
         );
-        return (gate.servers.mode() == ProgramMode::Off).then_some(message);
+        return (gateway.servers.mode() == StdioMode::Off).then_some(message);
     };
-    let failure = gate.servers.probe(target).await.err()?;
+    let failure = gateway.servers.probe(target).await.err()?;
     let remedy = if matches!(failure, ConnectFailure::Tls(_)) {
         ""
     } else {

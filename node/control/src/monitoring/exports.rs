@@ -41,7 +41,7 @@ async fn send(
     bytes: &mut usize,
     pauses: &mut RetryPauses,
 ) -> Result<Infallible, DeliveryError> {
-    let (settings, identity) = (&destination.settings, &senders.book.identity);
+    let (settings, identity) = (&destination.settings, &senders.audit_log.identity);
     let folder = identity
         .config
         .monitoring
@@ -60,7 +60,7 @@ async fn send(
     let (mut commit_at, mut has_sent) = (identity.clock.moment(), false);
     loop {
         let end = senders
-            .book
+            .audit_log
             .cluster
             .read(|state| state.head().map_or(0, Head::size));
         let (before, size) = (reader.next_record(), *bytes);

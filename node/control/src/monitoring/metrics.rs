@@ -17,7 +17,7 @@ use tollbook_raft::Stats;
 use tollbook_state::{ApprovalStatus, State};
 
 use super::{Senders, peers};
-use crate::audit_log::Book;
+use crate::audit_log::AuditLog;
 use crate::oauth::broker;
 use crate::version::{COMMIT, VERSION};
 
@@ -26,17 +26,18 @@ const SYNC_BUCKET_FIRST: usize = 7;
 
 /// The text of `/metrics`. Blocks.
 pub(crate) fn text(senders: &Senders) -> String {
-    let (book, mut scrape) = (&*senders.book, Scrape::default());
-    book.gate.scrape(&mut scrape);
+    let (audit_log, mut scrape) = (&*senders.audit_log, Scrape::default());
+    audit_log.gateway.scrape(&mut scrape);
     let unknown = senders.counts.lock().last_unknown;
     scrape.time(&table::UNKNOWN_OUTCOME, &[], unknown.map(Micros));
-    let now = book.gate.replica.now();
-    book.cluster
+    let now = audit_log.gateway.replica.now();
+    audit_log
+        .cluster
         .read(|state| replicated_state(state, now, &mut scrape));
-    cluster(book, &mut scrape);
-    files(book, &mut scrape);
-    destinations(book, now, &mut scrape);
-    process(book, &mut scrape);
+    cluster(audit_log, &mut scrape);
+    files(audit_log, &mut scrape);
+    destinations(audit_log, now, &mut scrape);
+    process(audit_log, &mut scrape);
     scrape.into_text()
 }
 
@@ -51,7 +52,7 @@ fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
     scrape.time(
         &table::BREAK_GLASS,
         &[],
-        state.broken_glass().map(|it| it.time),
+        state.last_break_glass().map(|it| it.time),
     );
     let [grants, roles] = expiring_tokens(state, Micros(0), now);
     scrape.count(&table::TOKENS_EXPIRING, &["grant"], grants.len() as u64);
@@ -70,8 +71,11 @@ fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
     scrape.count(&table::LEGAL_HOLDS, &[], state.legal_holds().count() as u64);
 }
 
-fn cluster(book: &Book, scrape: &mut Scrape) {
-    let (status, reasons) = (book.cluster.status(), book.gate.health.unready());
+fn cluster(audit_log: &AuditLog, scrape: &mut Scrape) {
+    let (status, reasons) = (
+        audit_log.cluster.status(),
+        audit_log.gateway.health.unready(),
+    );
     scrape.flag(&table::READY, &[], reasons.is_empty());
     for reason in &reasons {
         scrape.flag(&table::NOT_READY, &[reason], true);
@@ -93,14 +97,18 @@ fn cluster(book: &Book, scrape: &mut Scrape) {
             scrape.number(&table::CLOCK_OFFSET, peer, offset);
         }
     }
-    scrape.add(&table::SYNC_SECONDS, &[], sync_times(&book.cluster.stats()));
-    if let Some(tls) = book.gate.door.tls() {
+    scrape.add(
+        &table::SYNC_SECONDS,
+        &[],
+        sync_times(&audit_log.cluster.stats()),
+    );
+    if let Some(tls) = audit_log.gateway.door.tls() {
         scrape.count(&table::CERTIFICATE_EXPIRY, &["tls"], tls.validity().1);
     }
     scrape.time(
         &table::CERTIFICATE_EXPIRY,
         &["peer"],
-        Some(book.identity.quic.expires()),
+        Some(audit_log.identity.quic.expires()),
     );
 }
 
@@ -122,9 +130,9 @@ fn sync_times(stats: &Stats) -> CountedHistogram {
     CountedHistogram { sum, buckets }
 }
 
-fn files(book: &Book, scrape: &mut Scrape) {
-    let identity = &book.identity;
-    scrape.count(&table::RECORDS_SIGNED, &[], *book.signed.borrow());
+fn files(audit_log: &AuditLog, scrape: &mut Scrape) {
+    let identity = &audit_log.identity;
+    scrape.count(&table::RECORDS_SIGNED, &[], *audit_log.signed.borrow());
     let checkpoint = fs::metadata(identity.dir.log().join(layout::CHECKPOINT)).ok();
     let stored = checkpoint.and_then(|file| file.modified().ok()?.duration_since(UNIX_EPOCH).ok());
     scrape.count(
@@ -143,22 +151,26 @@ fn files(book: &Book, scrape: &mut Scrape) {
             [disk.f_bavail, disk.f_blocks].map(|it| it.saturating_mul(disk.f_frsize));
         scrape.count(&table::DISK_FREE, &[], free);
         scrape.count(&table::DISK_SIZE, &[], size);
-        scrape.count(&table::DISK_RESERVE, &[], book.gate.limits.reserve_of(size));
+        scrape.count(
+            &table::DISK_RESERVE,
+            &[],
+            audit_log.gateway.limits.reserve_of(size),
+        );
     }
 }
 
-fn destinations(book: &Book, now: Micros, scrape: &mut Scrape) {
-    let (size, all) = book.cluster.read(|state| {
+fn destinations(audit_log: &AuditLog, now: Micros, scrape: &mut Scrape) {
+    let (size, all) = audit_log.cluster.read(|state| {
         let all = state.destinations();
         let all = all.map(|one| (one.name.clone(), one.settings.kind, one.position.next));
         (state.head().map_or(0, Head::size), Vec::from_iter(all))
     });
-    let health = book.identity.deliveries.all();
+    let health = audit_log.identity.deliveries.all();
     for (name, kind, next) in &all {
         if kind.is_export() {
             scrape.count(&table::EXPORT_BACKLOG, &[name], size.saturating_sub(*next));
             let oldest = if *next < size {
-                time_of_record(book, *next)
+                time_of_record(audit_log, *next)
             } else {
                 Some(now)
             };
@@ -176,7 +188,7 @@ fn destinations(book: &Book, now: Micros, scrape: &mut Scrape) {
             scrape.time(&table::DESTINATION_SUCCESS, labels, health.succeeded);
         }
     }
-    if let Some(traces) = book.gate.traces() {
+    if let Some(traces) = audit_log.gateway.traces() {
         for (result, calls) in [("sent", &traces.sent), ("dropped", &traces.dropped)] {
             scrape.count(
                 &table::TRACED_CALLS,
@@ -188,15 +200,15 @@ fn destinations(book: &Book, now: Micros, scrape: &mut Scrape) {
 }
 
 /// None if this node does not have the record.
-fn time_of_record(book: &Book, index: u64) -> Option<Micros> {
-    let (found, record) = Records::open(&book.identity.dir.log(), index)
+fn time_of_record(audit_log: &AuditLog, index: u64) -> Option<Micros> {
+    let (found, record) = Records::open(&audit_log.identity.dir.log(), index)
         .ok()?
         .next()?
         .ok()?;
     time_of(str::from_utf8(&record).ok()?).filter(|_| found == index)
 }
 
-fn process(book: &Book, scrape: &mut Scrape) {
+fn process(audit_log: &AuditLog, scrape: &mut Scrape) {
     scrape.flag(&table::BUILD_INFO, &[VERSION, COMMIT], true);
     if let Ok(cpu) = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)) {
         scrape.number(&table::CPU_SECONDS, &[], cpu.as_secs_f64());
@@ -215,7 +227,7 @@ fn process(book: &Book, scrape: &mut Scrape) {
     if let Some(limit) = getrlimit(Resource::Nofile).current {
         scrape.count(&table::MAX_FILES, &[], limit);
     }
-    scrape.time(&table::START_TIME, &[], Some(book.identity.started));
+    scrape.time(&table::START_TIME, &[], Some(audit_log.identity.started));
 }
 
 fn seconds(micros: u64) -> f64 {

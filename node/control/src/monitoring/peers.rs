@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 use tollbook_raft::{Member, NodeId};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -20,12 +20,12 @@ pub(super) fn is_up(member: &Member) -> bool {
 }
 
 /// Runs until the node stops.
-pub(crate) async fn watch(gate: Arc<Gate>) {
+pub(crate) async fn watch(gateway: Arc<Gateway>) {
     // For how many checks each member has been silent. A new leader starts from zero.
     let mut silent: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut had_quorum = None;
-    while !gate.health.stops_within(CHECK_EVERY).await {
-        let status = gate.members.status();
+    while !gateway.health.stops_within(CHECK_EVERY).await {
+        let status = gateway.members.status();
         silent.retain(|id, _| status.leads && status.members.contains_key(id));
         let others = status.members.iter().filter(|(id, _)| **id != status.node);
         for (id, member) in others.filter(|_| status.leads) {
@@ -46,7 +46,7 @@ pub(crate) async fn watch(gate: Arc<Gate>) {
                 );
             }
         }
-        let has_quorum = !gate.health.unready().contains(&"no_quorum");
+        let has_quorum = !gateway.health.unready().contains(&"no_quorum");
         match (had_quorum.replace(has_quorum), has_quorum) {
             (Some(true), false) => tracing::warn!("this node has no quorum, and rejects calls"),
             (Some(false), true) => tracing::info!("this node has a quorum again"),

@@ -11,7 +11,7 @@ use tollbook_state::Destination;
 use tollbook_state::command::{DeliveryPosition, DestinationSettings, ExportCommand};
 use tollbook_upstream::secret::{Reference, SecretValue, Secrets};
 
-use crate::audit_log::Book;
+use crate::audit_log::AuditLog;
 use crate::counts::Counts;
 use crate::vault::Vault;
 
@@ -21,7 +21,7 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 /// The handles that sending needs.
 #[derive(Debug)]
 pub(crate) struct Senders {
-    pub(crate) book: Arc<Book>,
+    pub(crate) audit_log: Arc<AuditLog>,
     pub(crate) counts: Arc<Mutex<Counts>>,
     pub(crate) vault: Arc<Vault>,
     pub(crate) client: ReceiverClient,
@@ -44,7 +44,7 @@ impl RetryPauses {
 
 impl Senders {
     pub(super) fn log_id(&self) -> &str {
-        &self.book.identity.config.cluster.origin
+        &self.audit_log.identity.config.cluster.origin
     }
 
     /// The current value of a destination's credential, if it has one.
@@ -83,7 +83,7 @@ impl Senders {
     pub(super) fn position(&self, destination: &Destination) -> DeliveryPosition {
         let stored =
             |state: &tollbook_state::State| Some(state.destination(&destination.name)?.position);
-        self.book
+        self.audit_log
             .cluster
             .read(stored)
             .unwrap_or(destination.position)
@@ -96,13 +96,13 @@ impl Senders {
             revision: destination.revision,
             position,
         };
-        if let Err(error) = self.book.cluster.commit(&command.into()).await {
+        if let Err(error) = self.audit_log.cluster.commit(&command.into()).await {
             tracing::debug!(%error, "a destination's position was not committed");
         }
     }
 
     pub(super) fn succeed(&self, destination: &Destination) {
-        let identity = &self.book.identity;
+        let identity = &self.audit_log.identity;
         identity
             .deliveries
             .succeed(&destination.name, identity.clock.wall());
@@ -115,7 +115,7 @@ impl Senders {
         error: &DeliveryError,
         pauses: &mut RetryPauses,
     ) {
-        self.book
+        self.audit_log
             .identity
             .deliveries
             .fail(&destination.name, &error.to_string());

@@ -24,7 +24,7 @@ const PATH: &str = "/v1/traces";
 
 /// Runs until the node has ended, if traces are on.
 pub(crate) async fn run(senders: Arc<Senders>) {
-    let Some(queue) = senders.book.gate.traces() else {
+    let Some(queue) = senders.audit_log.gateway.traces() else {
         return;
     };
     let regularly = Box::pin(async {
@@ -33,7 +33,7 @@ pub(crate) async fn run(senders: Arc<Senders>) {
             send_all(&senders, queue).await;
         }
     });
-    senders.book.ended.run_until_cancelled(regularly).await;
+    senders.audit_log.ended.run_until_cancelled(regularly).await;
     drop(tokio::time::timeout(FLUSH_TIMEOUT, Box::pin(send_all(&senders, queue))).await);
 }
 
@@ -64,7 +64,7 @@ fn rejected_spans(senders: &Senders, response: &[u8]) -> u64 {
         return 0;
     };
     // A collector may repeat a credential in its message.
-    let headers = &senders.book.identity.config.monitoring.traces_headers;
+    let headers = &senders.audit_log.identity.config.monitoring.traces_headers;
     let reason = headers.is_empty().then_some(&*partial.message);
     if partial.rejected_spans > 0 {
         tracing::warn!(reason, "the trace collector rejected spans; see its log");
@@ -76,10 +76,10 @@ fn rejected_spans(senders: &Senders, response: &[u8]) -> u64 {
 
 async fn send(senders: &Senders, calls: &[TracedCall]) -> Result<Bytes, DeliveryError> {
     let names = senders
-        .book
+        .audit_log
         .cluster
         .read(|state| SpanNames::of(state, calls));
-    let body = encode_spans(&senders.book.identity.config.node.name, &names, calls);
+    let body = encode_spans(&senders.audit_log.identity.config.node.name, &names, calls);
     let body = Bytes::from(body.map_err(|error| DeliveryError::caused("cannot encode", &error))?);
     let (mut pauses, mut attempts) = (RetryPauses::default(), 1);
     loop {
@@ -100,7 +100,7 @@ async fn send(senders: &Senders, calls: &[TracedCall]) -> Result<Bytes, Delivery
 }
 
 async fn post(senders: &Senders, body: Bytes) -> Result<Bytes, DeliveryError> {
-    let settings = &senders.book.identity.config.monitoring;
+    let settings = &senders.audit_log.identity.config.monitoring;
     let base = settings.traces_endpoint.as_deref().unwrap_or_default();
     let base = base.trim_end_matches('/').trim_end_matches(PATH);
     let (url, mut headers) = (format!("{base}{PATH}"), HeaderMap::new());

@@ -43,7 +43,7 @@ pub(super) async fn run(senders: &Senders, destination: &Destination) {
                     "the receiver responded with 410 Gone, so notifications are paused; to resume \
                      them, change the destination or run `tollbook credential set {name}`"
                 );
-                let deliveries = &senders.book.identity.deliveries;
+                let deliveries = &senders.audit_log.identity.deliveries;
                 deliveries.fail(&destination.name, &message);
                 while senders.vault.version(name, None) == version {
                     tokio::time::sleep(SEND_EVERY).await;
@@ -60,8 +60,8 @@ async fn send_due(
     sent: &mut SentKeys,
 ) -> Result<(), DeliveryError> {
     let (settings, position) = (&destination.settings, senders.position(destination));
-    let now = senders.book.gate.replica.now();
-    let (mut due, log_time) = senders.book.cluster.read(|state| {
+    let now = senders.audit_log.gateway.replica.now();
+    let (mut due, log_time) = senders.audit_log.cluster.read(|state| {
         let due = notifications::due(state, Micros(position.next), now.max(state.now()));
         (due, state.now())
     });
@@ -82,7 +82,11 @@ async fn send_due(
     sent.retain(|one| keys.contains(one) || one.1.ends_with(&hour));
     due.retain(|one| !sent.contains(&key(one)));
     if due.is_empty() {
-        senders.book.identity.deliveries.clear(&destination.name);
+        senders
+            .audit_log
+            .identity
+            .deliveries
+            .clear(&destination.name);
     }
     // Agents can cause any number of requests, which must not hold up the other notifications.
     let is_request = |one: &Notification| one.kind == Some(NotificationKind::ApprovalPending);
@@ -113,7 +117,7 @@ async fn send_due(
 /// Notifications about failing servers, from the audit log and from this node's outages. They have
 /// no position, so a new leader may repeat one.
 fn failing_servers(senders: &Senders, now: Micros) -> Vec<Notification> {
-    let outages = senders.book.gate.outages();
+    let outages = senders.audit_log.gateway.outages();
     let counts = senders.counts.lock();
     let failing = counts.failing.iter().filter_map(|(server, streak)| {
         let (time, cause) = &streak.last;

@@ -9,7 +9,7 @@ use url::Url;
 use tollbook_audit::dir;
 use tollbook_audit::trust::Trust;
 use tollbook_export::delivery::{DeliveryError, receiver_target};
-use tollbook_export::witness::{NotWitnessed, WitnessExchange, submission_url};
+use tollbook_export::witness::{CosignatureError, WitnessExchange, submission_url};
 use tollbook_state::Destination;
 use tollbook_upstream::with_causes;
 
@@ -25,7 +25,7 @@ const AHEAD_PAUSE: Duration = Duration::from_millis(500);
 /// Runs until it is dropped.
 pub(super) async fn run(senders: &Arc<Senders>, destination: &Destination) {
     let (mut pauses, mut witnessed) = (RetryPauses::default(), 0);
-    let mut signed = senders.book.signed.subscribe();
+    let mut signed = senders.audit_log.signed.subscribe();
     while signed.wait_for(|size| *size > witnessed).await.is_ok() {
         match cosign(senders, destination).await {
             Ok(size) => {
@@ -44,7 +44,7 @@ async fn cosign(senders: &Arc<Senders>, destination: &Destination) -> Result<u64
     for _ in 1..AHEAD_ATTEMPTS {
         if !matches!(
             asked,
-            Err(NotWitnessed::Ahead { .. } | NotWitnessed::Moving)
+            Err(CosignatureError::Ahead { .. } | CosignatureError::Moving)
         ) {
             break;
         }
@@ -53,7 +53,7 @@ async fn cosign(senders: &Arc<Senders>, destination: &Destination) -> Result<u64
     }
     let cosigned = asked.map_err(|error| DeliveryError::new(with_causes(&error)))?;
     let (log_key, key) = (
-        senders.book.identity.log_key.verifier(),
+        senders.audit_log.identity.log_key.verifier(),
         &destination.settings.key,
     );
     let key = key.as_deref().unwrap_or_default();
@@ -62,7 +62,7 @@ async fn cosign(senders: &Arc<Senders>, destination: &Destination) -> Result<u64
     let senders = Arc::clone(senders);
     let attached = blocking(move || {
         let _one_at_a_time = senders.attaching.lock();
-        dir::attach_trusted(&senders.book.identity.dir.log(), &cosigned, &trust)
+        dir::attach_trusted(&senders.audit_log.identity.dir.log(), &cosigned, &trust)
     });
     let what = "cannot attach the witness's signature; check the destination's key";
     attached
@@ -74,14 +74,14 @@ async fn cosign(senders: &Arc<Senders>, destination: &Destination) -> Result<u64
 async fn ask(
     senders: &Senders,
     destination: &Destination,
-) -> Result<Result<String, NotWitnessed>, DeliveryError> {
+) -> Result<Result<String, CosignatureError>, DeliveryError> {
     let settings = &destination.settings;
     let url = Url::parse(settings.url.as_deref().unwrap_or_default());
     let url = url.map_err(|error| DeliveryError::caused("the URL is invalid", &error))?;
     let target = receiver_target(submission_url(url).as_str(), settings.ca.as_deref())?;
     let mut exchange = WitnessExchange::default();
     loop {
-        let log = senders.book.identity.dir.log();
+        let log = senders.audit_log.identity.dir.log();
         let request;
         (exchange, request) = blocking(move || {
             let request = exchange.request(&log);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use tollbook_raft::{QuicError, StartError};
-use tollbook_state::command::SPEAKS;
+use tollbook_state::command::MAX_CLUSTER_VERSION;
 use tollbook_storage::EngineError;
 
 use crate::certificates::CertificateFault;
@@ -56,8 +56,8 @@ pub enum NodeError {
     },
     /// The cluster version is newer than this binary supports.
     #[error(
-        "the cluster is at version {cluster}, but this binary supports only version {SPEAKS}; \
-         start a newer version"
+        "the cluster is at version {cluster}, but this binary supports only version \
+         {MAX_CLUSTER_VERSION}; start a newer version"
     )]
     Old {
         /// The cluster's version.

@@ -14,10 +14,10 @@ use tollbook_audit::layout;
 use tollbook_export::delivery::ReceiverClient;
 use tollbook_export::traces::TraceQueue;
 use tollbook_gate::commitments::Committers;
-use tollbook_gate::gate::{Gate, GateParts};
+use tollbook_gate::gateway::{Gateway, GatewayParts};
 use tollbook_gate::health::Health;
-use tollbook_gate::ingress::Door;
-use tollbook_gate::listen::{self, Lane, PeopleDoor, Spread};
+use tollbook_gate::ingress::IngressSettings;
+use tollbook_gate::listen::{self, ConnectionPlacement, ConnectionThread, SsoEndpoint};
 use tollbook_gate::request;
 use tollbook_gate::sessions::Sessions;
 use tollbook_gate::sessions::session::SessionKey;
@@ -25,16 +25,16 @@ use tollbook_gate::signing::RequestSigner;
 use tollbook_raft::{Cluster, ClusterOptions, FatalFailure, JoinHook, Quic, QuicSettings};
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::broker::Broker;
-use tollbook_upstream::clock::{Clock, Stamps};
+use tollbook_upstream::clock::{Clock, Timestamper};
 use tollbook_upstream::routes::Servers;
 use tollbook_upstream::secret::{CredentialStore, Reference, Secrets};
-use tollbook_upstream::stdio::Means;
+use tollbook_upstream::stdio::UpstreamResources;
 use tollbook_upstream::{ConnectRules, Pool, PoolLimits, ServerTrust, trust};
 
 use super::{NodeError, StartOptions};
 use crate::certificates::Certificates;
 use crate::cluster::membership;
-use crate::config::{Config, People, SealConfig};
+use crate::config::{Config, SealConfig, SsoSettings};
 use crate::deliveries::Deliveries;
 use crate::dir::{Dir, DirError};
 use crate::identity::Identity;
@@ -71,7 +71,7 @@ pub(crate) fn options(
     dir: &Dir,
     config: &Config,
     start: &StartOptions,
-    stamps: &Arc<Stamps>,
+    stamps: &Arc<Timestamper>,
 ) -> Result<ClusterOptions, NodeError> {
     let mut boot = [0; 8];
     getrandom::fill(&mut boot).map_err(|error| NodeError::Begin {
@@ -185,7 +185,7 @@ fn committers(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> Committ
             vault: Arc::clone(vault),
             members: cluster.members().clone(),
         }),
-        captures_for_replay: config.rehearsal.keep.is_some(),
+        captures_for_replay: config.replay.keep.is_some(),
     }
 }
 
@@ -202,13 +202,13 @@ fn signer(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> RequestSign
 pub(super) type ReceiverParts = (ReceiverClient, Secrets);
 
 /// Builds the gateway, the token broker, and the client for destinations and traces.
-pub(super) fn gate(
+pub(super) fn gateway(
     cluster: &Cluster,
-    (identity, vault, people): (&Identity, &Arc<Vault>, People),
-    stamps: &Arc<Stamps>,
-    (door, session_key, certificates): (Door, SessionKey, &Certificates),
+    (identity, vault, sso): (&Identity, &Arc<Vault>, SsoSettings),
+    stamps: &Arc<Timestamper>,
+    (door, session_key, certificates): (IngressSettings, SessionKey, &Certificates),
     own_ports: Vec<u16>,
-) -> (Arc<Gate>, Arc<TokenBroker>, ReceiverParts) {
+) -> (Arc<Gateway>, Arc<TokenBroker>, ReceiverParts) {
     let Identity {
         config, dir, clock, ..
     } = identity;
@@ -231,20 +231,20 @@ pub(super) fn gate(
     let trust = trust.and(certificates.upstream_ca.as_ref());
     let fetcher = |trust| Fetcher::new(trust, limits.ways.clone(), *clock);
     let fetchers = (fetcher(&trust), fetcher(&provider_trust));
-    let broker = TokenBroker::new(store, fetchers, people, secrets.clone(), tasks.clone());
-    let secrets = secrets.kept_by(Arc::clone(&broker) as Arc<dyn CredentialStore>);
+    let broker = TokenBroker::new(store, fetchers, sso, secrets.clone(), tasks.clone());
+    let secrets = secrets.with_credential_store(Arc::clone(&broker) as Arc<dyn CredentialStore>);
     let receivers = (
         receiver_client(&limits.ways, &trust, *clock),
         secrets.clone(),
     );
-    let means = Means {
+    let means = UpstreamResources {
         secrets,
         pool: Pool::new(limits, trust.config, tasks.clone(), *clock),
         clock: *clock,
         tasks: tasks.clone(),
     };
     let told = config.http.record_in_answers;
-    let gate = request::gate(GateParts {
+    let gateway = request::gateway(GatewayParts {
         traces: trace_queue(config),
         sealer: Arc::clone(vault) as _,
         committers: committers(cluster, vault, config),
@@ -253,7 +253,7 @@ pub(super) fn gate(
         members,
         health: Arc::new(health),
         servers: Servers::new(
-            config.programs.clone(),
+            config.stdio.clone(),
             config.limits.reply_bytes,
             dir.root(),
             means,
@@ -267,7 +267,7 @@ pub(super) fn gate(
         tasks,
         told: told.then(|| config.cluster.origin.as_str().into()),
     });
-    (gate, broker, receivers)
+    (gateway, broker, receivers)
 }
 
 fn trace_queue(config: &Config) -> Option<TraceQueue> {
@@ -289,36 +289,36 @@ fn receiver_client(ways: &ConnectRules, trust: &ServerTrust, clock: Clock) -> Re
 }
 
 /// The listeners that accept calls.
-pub(super) type Listeners = Vec<(TcpListener, Option<Arc<PeopleDoor>>)>;
+pub(super) type Listeners = Vec<(TcpListener, Option<Arc<SsoEndpoint>>)>;
 
 /// Starts serving clients on the consensus thread. If a frame hook is set, which may block that
 /// thread, clients get their own thread.
 pub(super) fn take_calls(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     listeners: Listeners,
     (cluster, start): (&Cluster, &StartOptions),
     background: &TaskTracker,
-) -> Result<Lane, NodeError> {
+) -> Result<ConnectionThread, NodeError> {
     let failed = |source| NodeError::Bind {
-        address: gate.door.base_url.clone(),
+        address: gateway.door.base_url.clone(),
         source,
     };
 
     // With two cores, one thread of connections and the consensus thread already keep both busy.
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let spread = || Spread {
+    let spread = || ConnectionPlacement {
         stay: if cores > 2 { 16 } else { 256 },
         elsewhere: Handle::current(),
     };
     let lane = if start.on_frames.is_none() {
-        Lane::on(cluster.thread().clone())
+        ConnectionThread::on(cluster.thread().clone())
     } else {
-        Lane::start().map_err(failed)?
+        ConnectionThread::start().map_err(failed)?
     };
-    for (listener, people) in listeners {
+    for (listener, sso) in listeners {
         let listener = listener.into_std().map_err(failed)?;
         background.spawn_on(
-            listen::run(Arc::clone(gate), listener, spread(), people),
+            listen::run(Arc::clone(gateway), listener, spread(), sso),
             lane.thread(),
         );
     }

@@ -4,14 +4,16 @@ use tokio::net::TcpListener;
 use url::Url;
 
 use super::{NodeError, address, bind};
-use crate::config::{Config, People};
+use crate::config::{Config, SsoSettings};
 
 /// Returns the listener, if one is configured, and `[sso]` with its URL normalized as clients
 /// compare it.
-pub(super) async fn listen(config: &Config) -> Result<(Option<TcpListener>, People), NodeError> {
-    let mut people = config.people.clone();
-    let Some(wanted) = &people.listen else {
-        return Ok((None, people));
+pub(super) async fn listen(
+    config: &Config,
+) -> Result<(Option<TcpListener>, SsoSettings), NodeError> {
+    let mut sso = config.sso.clone();
+    let Some(wanted) = &sso.listen else {
+        return Ok((None, sso));
     };
     let listener = bind(&wanted.to_string()).await?;
     let (address, has_tls) = (address(&listener)?, config.tls.certificate.is_some());
@@ -19,11 +21,9 @@ pub(super) async fn listen(config: &Config) -> Result<(Option<TcpListener>, Peop
         return Err(NodeError::Plain { address });
     }
     let scheme = if has_tls { "https" } else { "http" };
-    let url = people
-        .url
-        .unwrap_or_else(|| format!("{scheme}://{address}"));
+    let url = sso.url.unwrap_or_else(|| format!("{scheme}://{address}"));
     let url = Url::parse(&url).map_or(url, |url| url.as_str().trim_end_matches('/').to_owned());
     tracing::info!("users sign in at {url}, which this node serves on {address}");
-    people.url = Some(url);
-    Ok((Some(listener), people))
+    sso.url = Some(url);
+    Ok((Some(listener), sso))
 }

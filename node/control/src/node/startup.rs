@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tollbook_raft::{Cluster, CommitError};
-use tollbook_state::command::{Command, Genesis, Micros, SPEAKS};
+use tollbook_state::command::{Command, Genesis, MAX_CLUSTER_VERSION, Micros};
 use tollbook_state::{CommandResult, Rejection};
 
 use super::{NodeError, StartOptions};
@@ -16,7 +16,7 @@ use crate::version::SOFTWARE;
 const SAID_EVERY: Duration = Duration::from_secs(5);
 
 /// Commits a node's first entries at startup.
-pub(super) struct Beginning<'a> {
+pub(super) struct StartupSequence<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) identity: &'a Identity,
     pub(super) start: &'a StartOptions,
@@ -24,7 +24,7 @@ pub(super) struct Beginning<'a> {
     pub(super) started: u64,
 }
 
-impl Beginning<'_> {
+impl StartupSequence<'_> {
     /// Creates the audit log if there is none, and records this start, which closes the calls that
     /// earlier runs of this node left open. A member of a larger cluster waits here for its peers.
     pub(super) async fn run(&self) -> Result<(), NodeError> {
@@ -80,7 +80,7 @@ impl Beginning<'_> {
         self.first(Command::NodeStart {
             software: SOFTWARE.to_owned(),
             start: self.started,
-            speaks: SPEAKS,
+            speaks: MAX_CLUSTER_VERSION,
         })
         .await
     }

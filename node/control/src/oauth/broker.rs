@@ -28,7 +28,7 @@ use super::fetch::Fetcher;
 use super::provider::Provider;
 use super::rules::Rules;
 use super::store::TokenStore;
-use crate::config::People;
+use crate::config::SsoSettings;
 
 /// How long a caller waits for tokens. Longer than the renewal lease of a node that has crashed.
 const TOKENS_WITHIN: Duration = Duration::from_secs(15);
@@ -42,12 +42,12 @@ pub(crate) struct TokenBroker {
     /// For the identity provider, which may have another private CA.
     pub(crate) provider_fetcher: Fetcher,
     /// `[sso]`, whose `url` is set wherever there is a listener.
-    pub(crate) people: People,
+    pub(crate) sso: SsoSettings,
     /// Reads a client secret from a file or an environment variable.
     secrets: Secrets,
     provider: Mutex<Option<Arc<Provider>>>,
     renewals: renew::Renewals,
-    exchanged: exchange::Exchanged,
+    exchanged: exchange::ExchangedTokenCache,
     /// Renewals run as node tasks, off the thread that serves calls.
     pub(crate) tasks: TaskTracker,
     threads: Handle,
@@ -70,7 +70,7 @@ impl TokenBroker {
     pub(crate) fn new(
         store: TokenStore,
         (fetcher, provider_fetcher): (Fetcher, Fetcher),
-        people: People,
+        sso: SsoSettings,
         secrets: Secrets,
         tasks: TaskTracker,
     ) -> Arc<Self> {
@@ -78,7 +78,7 @@ impl TokenBroker {
             store,
             fetcher,
             provider_fetcher,
-            people,
+            sso,
             secrets,
             provider: Mutex::default(),
             renewals: Mutex::default(),
@@ -91,7 +91,7 @@ impl TokenBroker {
 
     /// The URL of `path` on the SSO listener.
     pub(crate) fn url(&self, path: &str) -> String {
-        format!("{}{path}", self.people.url.as_deref().unwrap_or_default())
+        format!("{}{path}", self.sso.url.as_deref().unwrap_or_default())
     }
 
     /// The origin of the SSO listener, as a browser sends it.

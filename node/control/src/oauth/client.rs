@@ -102,7 +102,7 @@ pub struct IssuerClient {
 
 /// The secrets of one authorization attempt, held until the browser returns from the issuer.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Attempt {
+pub struct AuthorizationAttempt {
     /// The value that the authorization response must echo.
     pub state: String,
     pub(super) nonce: String,
@@ -248,7 +248,7 @@ fn sensitive(text: String) -> HeaderValue {
     value
 }
 
-impl Attempt {
+impl AuthorizationAttempt {
     /// Generates a random state, nonce and PKCE verifier.
     pub fn draw() -> Self {
         let (_, verifier) = PkceCodeChallenge::new_random_sha256();
@@ -307,7 +307,7 @@ impl IssuerClient {
     }
 
     /// The authorization URL that the browser is sent to.
-    pub fn address(&self, attempt: &Attempt) -> Result<String, OAuthError> {
+    pub fn address(&self, attempt: &AuthorizationAttempt) -> Result<String, OAuthError> {
         let (settings, what) = (&self.settings, "issuer's metadata");
         let mut url = Url::parse(&settings.metadata.authorization_endpoint)
             .map_err(|_| OAuthError::Unreadable { what })?;
@@ -352,7 +352,7 @@ impl IssuerClient {
     /// Validates the authorization response, and exchanges its code for tokens.
     pub async fn redeem(
         &self,
-        attempt: &Attempt,
+        attempt: &AuthorizationAttempt,
         answer: &Parameters,
     ) -> Result<Tokens, OAuthError> {
         let wrong = |what| OAuthError::Answer { what };
@@ -422,9 +422,9 @@ impl IssuerClient {
     /// Whether the issuer still knows this client. Sends a bogus code, because issuers check the
     /// client first.
     pub(super) async fn is_known(&self) -> Result<bool, OAuthError> {
-        let Attempt {
+        let AuthorizationAttempt {
             state, verifier, ..
-        } = Attempt::draw();
+        } = AuthorizationAttempt::draw();
         let form = [
             ("grant_type", "authorization_code"),
             ("code", &state),

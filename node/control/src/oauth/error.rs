@@ -9,7 +9,7 @@ use tollbook_raft::CommitError;
 use tollbook_state::{Bound, Rejection};
 use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::vault::VaultError;
-use tollbook_upstream::{Broken, NotSent};
+use tollbook_upstream::{NotSent, ResponseReadError};
 
 use super::reason::IssuerReason;
 
@@ -32,7 +32,6 @@ const PASSING: [&str; 11] = [
 
 /// An error of the gateway's OAuth client.
 #[derive(Debug, Error)]
-#[expect(missing_docs, reason = "the text of each variant says what it is")]
 pub enum OAuthError {
     #[error(
         "`{url}` is not a valid issuer URL: it must be `https`, without user or fragment; plain \
@@ -44,7 +43,10 @@ pub enum OAuthError {
     #[error("an administrator has removed this user's access; `tollbook user allow` restores it")]
     Barred,
     #[error("`{url}` sent an incomplete response")]
-    Broken { url: String, source: Broken },
+    Broken {
+        url: String,
+        source: ResponseReadError,
+    },
     #[error("the gateway's settings changed in the meantime; start again")]
     Changed,
     #[error("the cluster did not confirm the change; try again")]

@@ -39,19 +39,19 @@ static CURVES: [(Algorithm, &dyn VerificationAlgorithm); 3] = [
 ];
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
-    verifier_factory: |algorithm, key| Ok(Box::new(ByRing(*algorithm, key.clone()))),
+    verifier_factory: |algorithm, key| Ok(Box::new(RingJwtVerifier(*algorithm, key.clone()))),
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-struct ByRing(Algorithm, DecodingKey);
+struct RingJwtVerifier(Algorithm, DecodingKey);
 
-impl JwtVerifier for ByRing {
+impl JwtVerifier for RingJwtVerifier {
     fn algorithm(&self) -> Algorithm {
         self.0
     }
 }
 
-impl Verifier<Vec<u8>> for ByRing {
+impl Verifier<Vec<u8>> for RingJwtVerifier {
     fn verify(&self, message: &[u8], signed: &Vec<u8>) -> Result<(), signature::Error> {
         let holds = match self.1.kind() {
             DecodingKeyKind::RsaModulusExponent { n, e } => RSA.iter().any(|(name, way)| {

@@ -14,7 +14,7 @@ use tollbook_state::limits;
 use tollbook_upstream::clock::Moment;
 
 use super::claims::UserClaims;
-use super::client::{Attempt, ClientSettings, GroupsSource, IssuerClient, Tokens};
+use super::client::{AuthorizationAttempt, ClientSettings, GroupsSource, IssuerClient, Tokens};
 use super::connector::takes_secret_in_body;
 use super::discovery::{self, IssuerMetadata, is_same_issuer, lists};
 use super::error::OAuthError;
@@ -33,18 +33,18 @@ pub(crate) struct Provider {
     pub(crate) rules: Rules,
     pub(crate) revision: u64,
     pub(crate) fetcher: Fetcher,
-    published: Mutex<Option<(Arc<Published>, Moment)>>,
+    published: Mutex<Option<(Arc<ProviderMetadataAndKeys>, Moment)>>,
 }
 
 #[derive(Debug)]
-struct Published {
+struct ProviderMetadataAndKeys {
     metadata: IssuerMetadata,
     keys: Vec<Jwk>,
 }
 
 /// A user, as the provider has just identified them.
 #[derive(Debug)]
-pub(crate) struct Identified {
+pub(crate) struct IdentifiedUser {
     pub(crate) owner: String,
     pub(crate) subject: Subject,
     pub(crate) groups: Vec<String>,
@@ -52,7 +52,7 @@ pub(crate) struct Identified {
 
 /// The provider's report of a user's groups after a refresh.
 #[derive(Debug)]
-pub(super) enum GroupsNow {
+pub(super) enum RefreshedGroups {
     Listed {
         groups: Vec<String>,
         in_id_token: bool,
@@ -74,7 +74,7 @@ impl Provider {
         }
     }
 
-    async fn published(&self) -> Result<Arc<Published>, OAuthError> {
+    async fn published(&self) -> Result<Arc<ProviderMetadataAndKeys>, OAuthError> {
         let now = self.fetcher.clock.moment();
         let old = match &mut *self.published.lock() {
             Some((known, until)) if now < *until => return Ok(Arc::clone(known)),
@@ -88,7 +88,7 @@ impl Provider {
         self.discover().await.or_else(|error| old.ok_or(error))
     }
 
-    async fn discover(&self) -> Result<Arc<Published>, OAuthError> {
+    async fn discover(&self) -> Result<Arc<ProviderMetadataAndKeys>, OAuthError> {
         let issuer = &self.rules.provider.issuer;
         let mut places = discovery::places(&self.fetcher, issuer)?;
         places.reverse();
@@ -110,7 +110,7 @@ impl Provider {
         )
         .await?;
         let keys = id_token::key_set(&set).ok_or_else(unreadable)?;
-        let published = Arc::new(Published { metadata, keys });
+        let published = Arc::new(ProviderMetadataAndKeys { metadata, keys });
         let until = self.fetcher.clock.moment().after(BELIEVED_FOR);
         *self.published.lock() = Some((Arc::clone(&published), until));
         Ok(published)
@@ -181,8 +181,8 @@ impl Provider {
     pub(crate) async fn identify(
         &self,
         tokens: &mut Tokens,
-        attempt: &Attempt,
-    ) -> Result<Identified, OAuthError> {
+        attempt: &AuthorizationAttempt,
+    ) -> Result<IdentifiedUser, OAuthError> {
         let (given, refused) = (&self.rules.provider, |why| OAuthError::IdToken { why });
         let token = tokens
             .id_token
@@ -225,7 +225,7 @@ impl Provider {
             is_renewed: lacks_groups && groups.is_some(),
             in_id_token: !lacks_groups,
         });
-        Ok(Identified {
+        Ok(IdentifiedUser {
             owner: owner.to_owned(),
             subject: Subject {
                 issuer: given.issuer.clone(),
@@ -240,7 +240,7 @@ impl Provider {
         &self,
         tokens: &Tokens,
         subject: &Subject,
-    ) -> Result<GroupsNow, OAuthError> {
+    ) -> Result<RefreshedGroups, OAuthError> {
         let mut claims = UserClaims(Vec::new());
         if let Some(token) = &tokens.id_token {
             claims.0.push(self.verify(token).await?);
@@ -254,23 +254,25 @@ impl Provider {
         if !in_id_token {
             claims.0.extend(self.userinfo(tokens, &subject.id).await?);
             if claims.0.is_empty() {
-                return Ok(GroupsNow::NoSource);
+                return Ok(RefreshedGroups::NoSource);
             }
             // `missing_groups` applies to ID tokens, and there is none.
             if tokens.id_token.is_none() && claims.groups(self.groups_claim())?.is_none() {
-                return Ok(GroupsNow::Missing);
+                return Ok(RefreshedGroups::Missing);
             }
         }
-        let listed = |groups| GroupsNow::Listed {
+        let listed = |groups| RefreshedGroups::Listed {
             groups,
             in_id_token,
         };
-        Ok(self.groups(&claims)?.map_or(GroupsNow::Missing, listed))
+        Ok(self
+            .groups(&claims)?
+            .map_or(RefreshedGroups::Missing, listed))
     }
 
     async fn verify(&self, token: &str) -> Result<Claims, OAuthError> {
         let given = &self.rules.provider;
-        let by = |known: Arc<Published>| {
+        let by = |known: Arc<ProviderMetadataAndKeys>| {
             id_token::verify(token, &known.keys, &known.metadata.issuer, &given.client_id)
         };
         if let Some(claims) = by(self.published().await?)? {

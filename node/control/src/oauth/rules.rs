@@ -312,8 +312,8 @@ impl GrantRule {
     /// A stray space would let the rule's users fall through to the next rule, which may allow
     /// more.
     fn can_match(&self) -> bool {
-        let people = self.groups.iter().chain(&self.owners).flatten();
-        let mut names = people.chain([&self.server, &self.policy]);
+        let users = self.groups.iter().chain(&self.owners).flatten();
+        let mut names = users.chain([&self.server, &self.policy]);
         names.all(|name| !name.is_empty() && name.trim() == name)
     }
 

@@ -9,7 +9,8 @@ use zeroize::Zeroizing;
 use tollbook_raft::{CommitError, Replica};
 use tollbook_state::command::{Command, CredentialPut, CredentialVersion, OAuthCommand, ServerId};
 use tollbook_state::{
-    CommandResult, GATE_ACTOR, Micros, PROVIDER_TOKENS, State, Unauthorised, limits, server_tokens,
+    CommandResult, GATEWAY_ACTOR, Micros, PROVIDER_TOKENS, State, Unauthorised, limits,
+    server_tokens,
 };
 use tollbook_upstream::secret::Reference;
 
@@ -113,7 +114,7 @@ impl TokenStore {
         }
         let put = self
             .vault
-            .seal(GATE_ACTOR, &slot.name(), slot.owner(), &json, after)?;
+            .seal(GATEWAY_ACTOR, &slot.name(), slot.owner(), &json, after)?;
         let most = self.replica.read(|state| state.sealed_bytes_max(&put.name));
         (put.sealed.len() <= most)
             .then_some(put)
@@ -121,7 +122,7 @@ impl TokenStore {
     }
 
     /// Encrypts tokens from a browser sign-in, to replace any that are stored now.
-    pub(crate) fn seal_in_place(
+    pub(crate) fn seal_replacing_current(
         &self,
         slot: &TokenSlot,
         tokens: &Tokens,

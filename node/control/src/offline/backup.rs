@@ -29,7 +29,7 @@ use tollbook_audit::check::Check;
 use tollbook_audit::dir::{Records, RecordsError, VerifyOptions, verify};
 use tollbook_audit::note::Checkpoint;
 use tollbook_audit::read::RecordKind;
-use tollbook_audit::report::{Covered, Report, Strictness, TrustOrigin};
+use tollbook_audit::report::{CheckpointCoverage, Report, Strictness, TrustOrigin};
 use tollbook_audit::{Head, layout};
 use tollbook_state::command::SIGNED_BACKUPS;
 use tollbook_state::{LoadError, State};
@@ -50,7 +50,7 @@ pub enum BackupError {
         "cannot verify the audit log in `{dir}`: {}; see `tollbook audit verify {dir}`",
         report.finding.as_ref().map_or_else(|| "it is not valid".to_owned(), ToString::to_string)
     )]
-    Book {
+    AuditLog {
         /// The backup's directory.
         dir: String,
         /// The verification result.
@@ -168,7 +168,7 @@ pub fn check(
     let check = report.finding.as_ref().map(|finding| finding.check);
     let is_sound_part = known.is_some() && check == Some(Check::Part);
     if report.exit_code(Strictness::Lenient) != 0 && !is_sound_part {
-        return Err(BackupError::Book {
+        return Err(BackupError::AuditLog {
             dir: root.display().to_string(),
             report: Box::new(report),
         });
@@ -236,8 +236,8 @@ fn unrecorded(report: &Report) -> BackupError {
 /// The number of records covered by the newest checkpoint that the trust file accepts.
 const fn signed(report: &Report) -> u64 {
     match report.covered {
-        Covered::To { size, .. } => size,
-        Covered::NoQuorum | Covered::Nothing => 0,
+        CheckpointCoverage::To { size, .. } => size,
+        CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing => 0,
     }
 }
 
@@ -296,7 +296,7 @@ impl Backup {
 
     /// The three lines of the newest checkpoint, which a restored log names as its predecessor.
     pub fn newest_checkpoint(&self) -> Option<String> {
-        let Covered::To { size, root } = self.report.covered else {
+        let CheckpointCoverage::To { size, root } = self.report.covered else {
             return None;
         };
         let origin = self.state.head()?.origin().to_owned();

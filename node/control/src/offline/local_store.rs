@@ -7,7 +7,7 @@ use tollbook_raft::{Cluster, Committing};
 use tollbook_state::CommandResult;
 use tollbook_state::command::Command;
 use tollbook_storage::Rocks;
-use tollbook_upstream::clock::Stamps;
+use tollbook_upstream::clock::Timestamper;
 
 use crate::cluster::membership;
 use crate::config::Config;
@@ -24,14 +24,14 @@ pub fn storage(dir: &Dir) -> Result<(Rocks, Lock), NodeError> {
 
 /// A single-voter cluster without listeners, peers or clients, for offline commands.
 #[derive(Debug)]
-pub struct Alone {
+pub struct OfflineCluster {
     cluster: Cluster,
     /// The directory's start counter.
     pub(crate) started: u64,
     _lock: Lock,
 }
 
-impl Alone {
+impl OfflineCluster {
     /// Starts the node, and returns once it is the leader. Empty storage creates a single-node
     /// cluster. If the disk fails, `tell` is called with the reason before the process aborts.
     pub async fn start(
@@ -41,7 +41,7 @@ impl Alone {
         tell: fn(&str),
     ) -> Result<Self, NodeError> {
         let start = StartOptions::default();
-        let stamps = Arc::new(Stamps::new(start.clock));
+        let stamps = Arc::new(Timestamper::new(start.clock));
         let mut options = options(dir, config, &start, &stamps)?;
         options.begins = true;
         options.start = dir.next_start()?;

@@ -12,8 +12,8 @@ use thiserror::Error;
 
 use tollbook_state::command::{
     AdminCommand, Command, ConsoleCommand, ExportCommand, Genesis, GrantId, GrantPut, GrantRotate,
-    Micros, NewPart, OAuthCommand, PartCommand, PolicyPut, SPEAKS, ScopedRole, SealedDayKey,
-    SenderCommand, ServerPut, ShadowCommand, ToolCommand, UserCommand,
+    MAX_CLUSTER_VERSION, Micros, NewPart, OAuthCommand, PartCommand, PolicyPut, ScopedRole,
+    SealedDayKey, SenderCommand, ServerPut, ShadowCommand, ToolCommand, UserCommand,
 };
 use tollbook_state::{
     Account, CommandResult, Counter, Grant, RowKind, State, StoredDayKey, UserKey, limits,
@@ -22,10 +22,10 @@ use tollbook_upstream::clock::Clock;
 use tollbook_upstream::vault::VaultError;
 
 use crate::config::Config;
-use crate::dir::{ClusterKeys, DirError, Making};
+use crate::dir::{ClusterKeys, DataDirBuilder, DirError};
 use crate::node::NodeError;
 use crate::offline::backup::Backup;
-use crate::offline::local_store::{Alone, storage};
+use crate::offline::local_store::{OfflineCluster, storage};
 use crate::version::SOFTWARE;
 
 mod credentials;
@@ -89,8 +89,8 @@ pub struct Restored {
 }
 
 /// Creates the data directory of a cluster's first node. On return it is either complete or absent.
-/// For `tell`, see [`Alone::start`]. `opens` decrypts the backup's credentials, which are otherwise
-/// lost.
+/// For `tell`, see [`OfflineCluster::start`]. `opens` decrypts the backup's credentials, which are
+/// otherwise lost.
 pub async fn restore(
     backup: &Backup,
     (grants, opens): (Grants, Option<&RestoreKey>),
@@ -103,7 +103,7 @@ pub async fn restore(
     let now = Clock::default().wall();
     let open = opens.map(|opens| credentials::open(&backup.state, opens));
     let open = open.transpose()?;
-    let making = Making::begin(root, &config.node.name)?;
+    let making = DataDirBuilder::begin(root, &config.node.name)?;
     let keys = ClusterKeys::for_first_node(config)?;
     // Create a data key even without credentials, because users who sign in bring tokens to
     // encrypt.
@@ -120,7 +120,7 @@ pub async fn restore(
         software: SOFTWARE.to_owned(),
         prior: Some(prior),
     };
-    let alone = Alone::start(dir, config, storage(dir)?, tell).await?;
+    let alone = OfflineCluster::start(dir, config, storage(dir)?, tell).await?;
     // Always close the node, because its threads hold files in a directory that may be removed
     // again.
     let with = (grants, &*sealed, open.is_some());
@@ -141,7 +141,7 @@ pub async fn restore(
 }
 
 async fn take_over(
-    alone: &Alone,
+    alone: &OfflineCluster,
     genesis: Genesis,
     state: &State,
     (grants, credentials, has_key): (Grants, &[Command], bool),
@@ -153,9 +153,11 @@ async fn take_over(
         Command::NodeStart {
             software: software(),
             start: alone.started,
-            speaks: SPEAKS,
+            speaks: MAX_CLUSTER_VERSION,
         },
-        Command::Version { version: SPEAKS },
+        Command::Version {
+            version: MAX_CLUSTER_VERSION,
+        },
     ];
     put(alone, "the initial records", &begin).await?;
     let live = state.grants().filter(|grant| {
@@ -218,10 +220,10 @@ RowKind::User => ("a user's ID", users(state)),
             RowKind::Counter => ("a quota", quotas(&self.counters())),
             RowKind::Connector => ("a server's OAuth settings", connectors(state)),
             RowKind::SignInRules => ("the SSO rules", sign_in_rules(state)),
-            RowKind::Person => ("a user", people(state, &self.live)),
+            RowKind::SsoUser => ("a user", sso_users(state, &self.live)),
             RowKind::Sums => ("a label's counter", sums(state)),
             RowKind::Role if self.grants == Grants::Keep => ("a role", roles(state)),
-            RowKind::ChangeControl => ("the two-person setting", vec![second_person(state)]),
+            RowKind::ChangeControl => ("the two-person setting", vec![two_person(state)]),
             RowKind::Capture => ("the capture setting", vec![capture(state)]),
             RowKind::Destination => ("a destination", destinations(state)),
             RowKind::Retention => ("the retention or a legal hold", retention(state)),
@@ -311,7 +313,11 @@ RowKind::User => ("a user's ID", users(state)),
     }
 }
 
-async fn put(alone: &Alone, what: &'static str, commands: &[Command]) -> Result<(), RestoreError> {
+async fn put(
+    alone: &OfflineCluster,
+    what: &'static str,
+    commands: &[Command],
+) -> Result<(), RestoreError> {
     for result in alone.commit(commands).await? {
         if !matches!(
             result,
@@ -442,14 +448,14 @@ fn users(state: &State) -> Vec<Command> {
 
 /// Restores SSO users, including their removal and their revoked grants. `kept` holds the restored
 /// grants.
-fn people(state: &State, kept: &BTreeSet<GrantId>) -> Vec<Command> {
-    let people = state.people().cloned().map(|mut person| {
-        person
+fn sso_users(state: &State, kept: &BTreeSet<GrantId>) -> Vec<Command> {
+    let sso_users = state.sso_users().cloned().map(|mut sso_user| {
+        sso_user
             .grants
             .retain(|_, id| kept.contains(id) || state.is_revoked(id));
-        OAuthCommand::PersonRestore(person)
+        OAuthCommand::SsoUserRestore(sso_user)
     });
-    people.map(Command::from).collect()
+    sso_users.map(Command::from).collect()
 }
 
 fn inventories(state: &State) -> Vec<Command> {
@@ -485,22 +491,22 @@ fn sums(state: &State) -> Vec<Command> {
 fn roles(state: &State) -> Vec<Command> {
     let assigned = state
         .staff()
-        .filter(|staff| !state.is_sso_role(&staff.person));
+        .filter(|staff| !state.is_sso_role(&staff.user));
     let roles = assigned.map(|staff| AdminCommand::RoleAssign {
         actor: ACTOR.to_owned(),
         role: ScopedRole {
             staff: staff.clone(),
-            servers: state.role_servers(&staff.person).to_vec(),
+            servers: state.role_servers(&staff.user).to_vec(),
         },
         replaces: None,
     });
     roles.map(Command::from).collect()
 }
 
-fn second_person(state: &State) -> Command {
+fn two_person(state: &State) -> Command {
     let force = ConsoleCommand::Force {
         actor: ACTOR.to_owned(),
-        setting: state.second_person(),
+        setting: state.two_person(),
         reason: None,
     };
     force.into()

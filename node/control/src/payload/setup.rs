@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 use tollbook_state::command::{CaptureLevel, CaptureSetting, Command, PAYLOADS};
-use tollbook_state::{GATE_ACTOR, State};
+use tollbook_state::{GATEWAY_ACTOR, State};
 
-use super::sealing;
+use super::day_key_encryption;
 use crate::cluster::membership;
 use crate::config::Config;
 use crate::vault::{RotateError, Vault};
@@ -18,7 +18,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// Sets up payload capture at startup.
 pub(crate) struct CaptureSetup {
     vault: Arc<Vault>,
-    gate: Arc<Gate>,
+    gateway: Arc<Gateway>,
     /// This node has just created the cluster.
     is_new: bool,
     /// This node's `replay.retention`.
@@ -27,19 +27,19 @@ pub(crate) struct CaptureSetup {
 
 impl CaptureSetup {
     /// Call it once the node's start is recorded, and before the cluster's version is raised.
-    pub(crate) fn new(vault: &Arc<Vault>, gate: &Arc<Gate>, config: &Config) -> Self {
+    pub(crate) fn new(vault: &Arc<Vault>, gateway: &Arc<Gateway>, config: &Config) -> Self {
         Self {
             vault: Arc::clone(vault),
-            gate: Arc::clone(gate),
-            is_new: membership::begins(config) && gate.replica.read(is_new),
-            replay_retention: config.rehearsal.keep,
+            gateway: Arc::clone(gateway),
+            is_new: membership::begins(config) && gateway.replica.read(is_new),
+            replay_retention: config.replay.keep,
         }
     }
 
     /// Sets up a single-node cluster before the node announces itself. A cluster with several
     /// members is left to [`Self::watch`], because startup must not wait for them.
     pub(crate) async fn begin(&self) {
-        if self.gate.members.status().members.len() == 1
+        if self.gateway.members.status().members.len() == 1
             && let Err(error) = self.step().await
         {
             tracing::debug!(%error, "payload capture is not set up yet");
@@ -48,13 +48,18 @@ impl CaptureSetup {
 
     /// Sets up capture and encrypts day keys, until the node stops.
     pub(crate) async fn watch(self) {
-        let sealing = sealing::watch(Arc::clone(&self.vault), Arc::clone(&self.gate));
+        let sealing = day_key_encryption::watch(Arc::clone(&self.vault), Arc::clone(&self.gateway));
         tokio::join!(Box::pin(self.wait_for_secret()), sealing);
     }
 
     async fn wait_for_secret(&self) {
-        let (health, mut has_warned) = (&self.gate.health, false);
-        while self.gate.replica.read(State::payload_generation).is_none() {
+        let (health, mut has_warned) = (&self.gateway.health, false);
+        while self
+            .gateway
+            .replica
+            .read(State::payload_generation)
+            .is_none()
+        {
             if let Some(Err(error)) = health.stopping.run_until_cancelled(self.step()).await
                 && !std::mem::replace(&mut has_warned, true)
             {
@@ -68,25 +73,25 @@ impl CaptureSetup {
     }
 
     async fn step(&self) -> Result<(), RotateError> {
-        let Gate {
+        let Gateway {
             replica, members, ..
-        } = &*self.gate;
+        } = &*self.gateway;
         if replica.read(State::version) < PAYLOADS {
             return Ok(());
         }
         if let Some(setting) = replica.read(|state| self.first_setting(state)) {
             let put = Command::CapturePut {
-                actor: GATE_ACTOR.to_owned(),
+                actor: GATEWAY_ACTOR.to_owned(),
                 setting,
             };
             replica.commit(&put).await?;
         }
         let is_on = || {
             replica.read(State::capture).level > CaptureLevel::None
-                || self.gate.any_policy_captures()
+                || self.gateway.any_policy_captures()
         };
         if self.replay_retention.is_some() || (members.status().leads && is_on()) {
-            self.vault.begin_payloads(members, GATE_ACTOR).await?;
+            self.vault.begin_payloads(members, GATEWAY_ACTOR).await?;
         }
         Ok(())
     }

@@ -9,11 +9,11 @@ use chacha20poly1305::aead::{Aead as _, KeyInit as _};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use parking_lot::Mutex;
 
-use tollbook_gate::gate::Gate;
-use tollbook_raft::AskHook;
+use tollbook_gate::gateway::Gateway;
+use tollbook_raft::PeerRequestHandler;
 use tollbook_state::command::{CallId, DayKey};
 
-use super::files::KeptFiles;
+use super::files::LegacyArgumentFiles;
 use crate::identity::Identity;
 
 /// The first byte of a peer's request. Intent indexes follow (u64, little endian), and the response
@@ -22,13 +22,13 @@ pub(crate) const ASK: u8 = 6;
 const EXPIRE_EVERY: Duration = Duration::from_secs(60);
 
 /// The legacy node-local store of arguments for replay.
-pub(crate) struct KeptArguments {
+pub(crate) struct LegacyArgumentStore {
     identity: Arc<Identity>,
     /// Loaded on first use, so that startup does not wait for them.
-    files: Mutex<Option<KeptFiles>>,
+    files: Mutex<Option<LegacyArgumentFiles>>,
 }
 
-impl fmt::Debug for KeptArguments {
+impl fmt::Debug for LegacyArgumentStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("KeptArguments(..)")
     }
@@ -42,7 +42,7 @@ pub(super) fn unseal(key: &DayKey, call: CallId, sealed: &[u8]) -> Option<String
     String::from_utf8(plain.ok()?).ok()
 }
 
-impl KeptArguments {
+impl LegacyArgumentStore {
     pub(crate) fn new(identity: Arc<Identity>) -> Arc<Self> {
         Arc::new(Self {
             identity,
@@ -51,11 +51,11 @@ impl KeptArguments {
     }
 
     /// Deletes what has expired, and then reads the files.
-    fn with_files<T>(&self, read: impl FnOnce(&KeptFiles) -> T) -> T {
+    fn with_files<T>(&self, read: impl FnOnce(&LegacyArgumentFiles) -> T) -> T {
         let mut files = self.files.lock();
         let files = files.get_or_insert_with(|| {
             let folder = self.identity.dir.root().join("rehearsal");
-            KeptFiles::open(folder, &self.identity.config.rehearsal)
+            LegacyArgumentFiles::open(folder, &self.identity.config.replay)
         });
         if let Err(error) = files.trim(self.identity.clock.wall().0) {
             tracing::warn!(%error, "cannot delete the expired arguments for policy replay");
@@ -63,25 +63,25 @@ impl KeptArguments {
         read(files)
     }
 
-    /// See [`KeptFiles::find`].
+    /// See [`LegacyArgumentFiles::find`].
     pub(super) fn find(&self, wanted: &[u64]) -> Vec<u8> {
         self.with_files(|files| files.find(wanted))
     }
 
     /// Deletes the files as they expire, until none is left or the node stops.
-    pub(crate) async fn expire(self: Arc<Self>, gate: Arc<Gate>) {
+    pub(crate) async fn expire(self: Arc<Self>, gateway: Arc<Gateway>) {
         loop {
             let kept = Arc::clone(&self);
             let is_empty =
-                tokio::task::spawn_blocking(move || kept.with_files(KeptFiles::is_empty));
-            if is_empty.await.unwrap_or(true) || gate.health.stops_within(EXPIRE_EVERY).await {
+                tokio::task::spawn_blocking(move || kept.with_files(LegacyArgumentFiles::is_empty));
+            if is_empty.await.unwrap_or(true) || gateway.health.stops_within(EXPIRE_EVERY).await {
                 return;
             }
         }
     }
 
     /// The handler for requests from the node that runs a replay.
-    pub(crate) fn hook(self: Arc<Self>) -> AskHook {
+    pub(crate) fn hook(self: Arc<Self>) -> PeerRequestHandler {
         Arc::new(move |_from, message| {
             let kept = Arc::clone(&self);
             let wanted: Vec<_> = message

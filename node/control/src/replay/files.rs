@@ -8,7 +8,7 @@ use std::ops::{Range, RangeInclusive};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use crate::config::RehearsalSettings;
+use crate::config::ReplaySettings;
 
 /// Longer arguments were not kept.
 const ARGUMENTS_BYTES_MAX: usize = 256 << 10;
@@ -27,7 +27,7 @@ struct RowBlock {
 }
 
 #[derive(Debug)]
-pub(super) struct KeptFiles {
+pub(super) struct LegacyArgumentFiles {
     folder: PathBuf,
     keep_us: u64,
     bytes_max: u64,
@@ -83,8 +83,8 @@ fn extend(blocks: &mut Vec<RowBlock>, rows: impl Read) {
     }
 }
 
-impl KeptFiles {
-    pub(super) fn open(folder: PathBuf, settings: &RehearsalSettings) -> Self {
+impl LegacyArgumentFiles {
+    pub(super) fn open(folder: PathBuf, settings: &ReplaySettings) -> Self {
         let mut files = BTreeMap::new();
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
             if let (Ok(name), Ok(file)) = (
@@ -185,11 +185,11 @@ mod tests {
             push_row(&mut row, index, &[7; 988]);
             fs::write(folder.join(index.to_string()), row).unwrap();
         }
-        let settings = RehearsalSettings {
+        let settings = ReplaySettings {
             keep: Some(std::time::Duration::from_hours(48)),
             bytes: 16_000,
         };
-        let mut files = KeptFiles::open(folder.clone(), &settings);
+        let mut files = LegacyArgumentFiles::open(folder.clone(), &settings);
         files.trim(40).unwrap();
         let lengths: Vec<_> = read_rows(&*files.find(&[23, 24, 39, 40]))
             .map(|(_, sealed)| sealed.len())

@@ -5,13 +5,14 @@ use std::collections::VecDeque;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use tollbook_gate::replay::{DraftVerdict, RecordedCall};
+use tollbook_gate::replay::{DraftDecision, RecordedCall};
 
 const NEWEST_MAX: usize = 300;
 
 /// The result of replaying recorded calls against a draft policy.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Rehearsal {
+#[schemars(rename = "Rehearsal")]
+pub struct ReplayReport {
     /// The start of the replayed period, in microseconds since the Unix epoch.
     pub since: u64,
     /// The time of the last replayed call.
@@ -25,25 +26,27 @@ pub struct Rehearsal {
     /// Calls whose decision would not change.
     pub unchanged: u64,
     /// Calls that were allowed and would be denied.
-    pub denied: RehearsedCalls,
+    pub denied: ReplayedCalls,
     /// Calls that were denied and would be allowed.
-    pub passed: RehearsedCalls,
+    pub passed: ReplayedCalls,
     /// Calls whose result is inconclusive.
-    pub unknown: RehearsedCalls,
+    pub unknown: ReplayedCalls,
 }
 
 /// Calls with one result.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct RehearsedCalls {
+#[schemars(rename = "RehearsedCalls")]
+pub struct ReplayedCalls {
     /// How many there are.
     pub count: u64,
     /// At most 300 of them, the newest first.
-    pub newest: VecDeque<RehearsedCall>,
+    pub newest: VecDeque<ReplayedCall>,
 }
 
 /// A call whose decision would, or may, change.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct RehearsedCall {
+#[schemars(rename = "RehearsedCall")]
+pub struct ReplayedCall {
     /// The index of its intent record.
     pub index: u64,
     /// When it arrived, in microseconds since the Unix epoch.
@@ -56,26 +59,26 @@ pub struct RehearsedCall {
     pub why: String,
 }
 
-impl Rehearsal {
+impl ReplayReport {
     /// How many calls were evaluated.
     pub fn calls(&self) -> u64 {
         self.unchanged + self.denied.count + self.passed.count + self.unknown.count
     }
 
-    pub(super) fn add(&mut self, index: u64, call: RecordedCall, verdict: DraftVerdict) {
+    pub(super) fn add(&mut self, index: u64, call: RecordedCall, verdict: DraftDecision) {
         self.until = call.t;
         let (calls, why) = match (verdict, call.rule) {
-            (DraftVerdict::Passes, None) | (DraftVerdict::Denied(_), Some(_)) => {
+            (DraftDecision::Passes, None) | (DraftDecision::Denied(_), Some(_)) => {
                 self.unchanged += 1;
                 return;
             }
-            (DraftVerdict::Passes, Some(rule)) => (&mut self.passed, rule),
-            (DraftVerdict::Denied(rule), None) => (&mut self.denied, rule),
-            (DraftVerdict::Unknown(why), _) => (&mut self.unknown, why.to_owned()),
+            (DraftDecision::Passes, Some(rule)) => (&mut self.passed, rule),
+            (DraftDecision::Denied(rule), None) => (&mut self.denied, rule),
+            (DraftDecision::Unknown(why), _) => (&mut self.unknown, why.to_owned()),
         };
         calls.count += 1;
         calls.newest.truncate(NEWEST_MAX - 1);
-        calls.newest.push_front(RehearsedCall {
+        calls.newest.push_front(ReplayedCall {
             index,
             t: call.t,
             grant: call.label,

@@ -9,11 +9,11 @@ use tokio_util::sync::CancellationToken;
 
 use tollbook_audit::dir::Records;
 use tollbook_audit::{Head, Micros};
-use tollbook_gate::replay::{RecordedCall, Rehearser};
+use tollbook_gate::replay::{RecordedCall, Replayer};
 use tollbook_policy::Policy;
 use tollbook_state::ShadowPolicy;
 
-use crate::audit_log::Book;
+use crate::audit_log::AuditLog;
 use crate::background;
 use crate::counts::is_of_call;
 
@@ -58,18 +58,18 @@ pub struct ShadowChange {
 
 /// Reads the audit log from the shadow's own record on, or from `since` if that is later. Blocks.
 pub(crate) fn compare(
-    book: &Book,
+    audit_log: &AuditLog,
     (shadow, compiled): (&ShadowPolicy, &Policy),
     since: Micros,
     abandoned: &CancellationToken,
 ) -> io::Result<ShadowReport> {
-    let (replica, clock) = (&book.gate.replica, &book.identity.clock);
+    let (replica, clock) = (&audit_log.gateway.replica, &audit_log.identity.clock);
     let (since, end) = (
         since.max(shadow.applied),
-        clock.moment().after(super::REHEARSAL_DONE_WITHIN),
+        clock.moment().after(super::REPLAY_DONE_WITHIN),
     );
     let size = replica.read(|state| state.head().map_or(0, Head::size));
-    let mut counter = Rehearser::new(compiled, replica.clone());
+    let mut counter = Replayer::new(compiled, replica.clone());
     let begins = counter.begins(since).max(shadow.applied);
     let mut changes = BTreeMap::<_, ShadowChange>::new();
     let mut report = ShadowReport {
@@ -78,7 +78,7 @@ pub(crate) fn compare(
         is_complete: true,
         ..ShadowReport::default()
     };
-    for record in Records::since(&book.identity.dir.log(), begins)? {
+    for record in Records::since(&audit_log.identity.dir.log(), begins)? {
         let (index, bytes) = record.map_err(io::Error::other)?;
         background::give_way(index);
         report.is_complete = !abandoned.is_cancelled() && clock.moment() < end;

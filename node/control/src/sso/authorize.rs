@@ -14,11 +14,11 @@ use tollbook_state::command::{GRANT_PARTS, ServerId};
 
 use super::client_auth::client_hash;
 use super::clients::is_loopback;
-use super::flow::{Flow, FlowStep, OwnPage, WaitingClient, lost};
+use super::flow::{BuiltinClient, Flow, FlowStep, WaitingClient, lost};
 use super::proofs::bound_challenge;
 use super::rejected::Rejected;
-use super::{AuthorizationServer, Routed, SCOPE, page};
-use crate::oauth::client::Attempt;
+use super::{AuthorizationServer, SCOPE, SsoRouteResult, page};
+use crate::oauth::client::AuthorizationAttempt;
 use crate::oauth::form::Parameters;
 
 /// A placeholder until the user has chosen a server. No server has this ID.
@@ -31,13 +31,17 @@ const CHALLENGE_CHARS: usize = 43;
 impl AuthorizationServer {
     /// Errors are shown as a page, not redirected, until the client and its redirect URI are
     /// validated.
-    pub(super) async fn authorize(&self, asked: &Parameters, headers: &HeaderMap) -> Routed {
+    pub(super) async fn authorize(
+        &self,
+        asked: &Parameters,
+        headers: &HeaderMap,
+    ) -> SsoRouteResult {
         let provider = self.broker.provider()?;
         let id = asked.get("client_id").unwrap_or_default();
         let known = match id {
-            "console" => return self.authorize_own(OwnPage::Console, asked, headers),
-            "login" => return self.authorize_own(OwnPage::Login, asked, headers),
-            "my-access" => return self.authorize_own(OwnPage::Access, asked, headers),
+            "console" => return self.authorize_own(BuiltinClient::Console, asked, headers),
+            "login" => return self.authorize_own(BuiltinClient::Login, asked, headers),
+            "my-access" => return self.authorize_own(BuiltinClient::Access, asked, headers),
             _ => self.client(id, &provider).await?,
         };
         let client = WaitingClient {
@@ -61,7 +65,7 @@ impl AuthorizationServer {
         client: &WaitingClient,
         asked: &Parameters,
         headers: &HeaderMap,
-    ) -> Routed {
+    ) -> SsoRouteResult {
         if asked.get("response_type") != Some("code") {
             return Err(Rejected::bad(
                 "unsupported_response_type",
@@ -87,7 +91,7 @@ impl AuthorizationServer {
         };
         let flow = Flow {
             step: FlowStep::Consent,
-            attempt: Attempt::draw(),
+            attempt: AuthorizationAttempt::draw(),
             server: only
                 .and_then(|name| self.server_id(name))
                 .unwrap_or(NO_SERVER),
@@ -205,7 +209,7 @@ impl AuthorizationServer {
 
     /// Starts a flow without a client, in which a user lets the gateway call a server on their
     /// behalf.
-    pub(super) fn connect(&self, name: &str, headers: &HeaderMap) -> Routed {
+    pub(super) fn connect(&self, name: &str, headers: &HeaderMap) -> SsoRouteResult {
         self.broker.provider()?;
         let unknown = || {
             Rejected::new(
@@ -216,7 +220,7 @@ impl AuthorizationServer {
         };
         let flow = Flow {
             step: FlowStep::Consent,
-            attempt: Attempt::draw(),
+            attempt: AuthorizationAttempt::draw(),
             server: self.server_id(name).ok_or_else(unknown)?,
             client: None,
             own: None,
@@ -235,7 +239,7 @@ impl AuthorizationServer {
 
     /// Handles the consent form. Another site cannot forge it, because it does not know a `state`
     /// for which this browser has a cookie.
-    pub(super) async fn consented(&self, form: &Parameters, headers: &HeaderMap) -> Routed {
+    pub(super) async fn consented(&self, form: &Parameters, headers: &HeaderMap) -> SsoRouteResult {
         let flow = self.flow(form, headers)?;
         let FlowStep::Consent = flow.step else {
             return Err(lost());
@@ -247,7 +251,7 @@ impl AuthorizationServer {
         Ok(self.leave(&flow, next))
     }
 
-    async fn send_to_provider(&self, flow: &Flow, form: &Parameters) -> Routed {
+    async fn send_to_provider(&self, flow: &Flow, form: &Parameters) -> SsoRouteResult {
         let provider = self.broker.provider()?;
         let client = self.broker.provider_client(&provider).await?;
         let mut next = flow.next(FlowStep::Provider(provider.rules.provider.issuer.clone()));

@@ -15,12 +15,12 @@ use tollbook_state::CommandResult;
 use tollbook_state::command::{CHANGE_SETS, CONSOLE, ConsoleCommand, ServerId, TicketHolder};
 
 use super::clients::{is_loopback, not_allowed};
-use super::flow::{Flow, FlowStep, OwnPage, WaitingClient, lost};
+use super::flow::{BuiltinClient, Flow, FlowStep, WaitingClient, lost};
 use super::rejected::Rejected;
-use super::{AuthorizationServer, Routed, page};
-use crate::oauth::client::Attempt;
+use super::{AuthorizationServer, SsoRouteResult, page};
+use crate::oauth::client::AuthorizationAttempt;
 use crate::oauth::form::Parameters;
-use crate::oauth::provider::{Identified, Provider};
+use crate::oauth::provider::{IdentifiedUser, Provider};
 use crate::tickets::TicketPurpose;
 
 const CODE_WITHIN: Duration = Duration::from_secs(60);
@@ -51,7 +51,7 @@ pub(super) fn code_page(answer: &Parameters) -> Response<Bytes> {
 }
 
 impl AuthorizationServer {
-    pub(super) async fn pass_to_own_access(&self, head: &Parts, body: Bytes) -> Routed {
+    pub(super) async fn pass_to_own_access(&self, head: &Parts, body: Bytes) -> SsoRouteResult {
         let Ok(response) = TowerToHyperService::new(self.own_access.clone())
             .call(Request::from_parts(head.clone(), Body::from(body)))
             .await;
@@ -65,17 +65,17 @@ impl AuthorizationServer {
     /// Starts a built-in client's sign-in, with the same consent page as for any other client.
     pub(super) fn authorize_own(
         &self,
-        own: OwnPage,
+        own: BuiltinClient,
         asked: &Parameters,
         headers: &HeaderMap,
-    ) -> Routed {
+    ) -> SsoRouteResult {
         let (provider, text) = (
             self.broker.provider()?,
             asked.get("redirect_uri").unwrap_or_default(),
         );
         if self.broker.store.replica.read(|state| {
             state.version()
-                < if matches!(own, OwnPage::Login) {
+                < if matches!(own, BuiltinClient::Login) {
                     CHANGE_SETS
                 } else {
                     CONSOLE
@@ -86,13 +86,13 @@ impl AuthorizationServer {
             ));
         }
         let redirect = Url::parse(text).ok().filter(|url| match own {
-            OwnPage::Access => text == self.broker.url("/me/"),
-            OwnPage::Login => {
+            BuiltinClient::Access => text == self.broker.url("/me/"),
+            BuiltinClient::Login => {
                 text == self.broker.url(LOGIN_CODE)
                     || (is_loopback(url)
                         && text == url.origin().ascii_serialization() + "/callback")
             }
-            OwnPage::Console => {
+            BuiltinClient::Console => {
                 text == url.origin().ascii_serialization() + "/console/"
                     && (is_loopback(url) || provider.rules.redirects.iter().any(|one| one == text))
             }
@@ -113,15 +113,15 @@ impl AuthorizationServer {
         };
         let flow = Flow {
             step: FlowStep::Consent,
-            attempt: Attempt::draw(),
+            attempt: AuthorizationAttempt::draw(),
             server: ServerId([0; 16]),
             client: Some(client),
             own: Some(own),
         };
         let title = match own {
-            OwnPage::Access => "Open My access?",
-            OwnPage::Console => "Sign in to the console?",
-            OwnPage::Login => "Sign in to the command line, with your admin role?",
+            BuiltinClient::Access => "Open My access?",
+            BuiltinClient::Console => "Sign in to the console?",
+            BuiltinClient::Login => "Sign in to the command line, with your admin role?",
         };
         self.begin(
             &flow,
@@ -139,9 +139,9 @@ impl AuthorizationServer {
     /// Checks that the user may use this page, before anything about the user is stored.
     pub(super) fn check_own_access(
         &self,
-        own: OwnPage,
+        own: BuiltinClient,
         provider: &Provider,
-        user: &Identified,
+        user: &IdentifiedUser,
     ) -> Result<(), Rejected> {
         let owner = &user.owner;
         let has_rule = provider
@@ -149,17 +149,20 @@ impl AuthorizationServer {
             .role_of(self.broker.is_user(owner), &user.groups)
             .is_some();
         let (has_it, lacks) = self.broker.store.replica.read(|state| match own {
-            OwnPage::Access => (
+            BuiltinClient::Access => (
                 state
                     .grants()
                     .any(|grant| state.is_owned_by(grant.owner.as_deref(), owner)),
                 "no grant yet",
             ),
-            OwnPage::Console => (
-                has_rule || state.staff_member(owner).is_some(),
+            BuiltinClient::Console => (
+                has_rule || state.role_assignment_of(owner).is_some(),
                 "no role, and the console needs the role `reader`",
             ),
-            OwnPage::Login => (has_rule || state.staff_member(owner).is_some(), "no role"),
+            BuiltinClient::Login => (
+                has_rule || state.role_assignment_of(owner).is_some(),
+                "no role",
+            ),
         });
         if has_it {
             Ok(())
@@ -171,14 +174,19 @@ impl AuthorizationServer {
     }
 
     /// Completes the sign-in by redirecting the browser back to the page with a code.
-    pub(super) async fn finish_own(&self, own: OwnPage, flow: &Flow, owner: String) -> Routed {
+    pub(super) async fn finish_own(
+        &self,
+        own: BuiltinClient,
+        flow: &Flow,
+        owner: String,
+    ) -> SsoRouteResult {
         let (client, store) = (flow.client.as_ref().ok_or_else(lost)?, &self.broker.store);
         let (purpose, life) = match own {
-            OwnPage::Access => (TicketPurpose::Access(&client.challenge), CODE_WITHIN),
-            OwnPage::Console => (TicketPurpose::Console(&client.challenge), CODE_WITHIN),
-            OwnPage::Login => (TicketPurpose::Login(&client.challenge), LOGIN_CODE_WITHIN),
+            BuiltinClient::Access => (TicketPurpose::Access(&client.challenge), CODE_WITHIN),
+            BuiltinClient::Console => (TicketPurpose::Console(&client.challenge), CODE_WITHIN),
+            BuiltinClient::Login => (TicketPurpose::Login(&client.challenge), LOGIN_CODE_WITHIN),
         };
-        let (code, ticket) = purpose.draw(TicketHolder::Person(owner), store.now(), life);
+        let (code, ticket) = purpose.draw(TicketHolder::User(owner), store.now(), life);
         let Ok(CommandResult::Put { .. }) = store
             .replica
             .commit(&ConsoleCommand::TicketPut(ticket).into())

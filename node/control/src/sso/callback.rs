@@ -7,16 +7,16 @@ use http::{HeaderMap, Response, StatusCode};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_state::SHARED;
-use tollbook_state::command::{AuthorizationCode, OAuthCommand, PersonPut, ServerId, SignInId};
+use tollbook_state::command::{AuthorizationCode, OAuthCommand, ServerId, SignInId, SsoUserPut};
 
 use super::flow::{Flow, FlowStep, STEP_WITHIN, lost};
 use super::rejected::Rejected;
 use super::token::{proof, random_id};
-use super::{AuthorizationServer, Routed, page};
+use super::{AuthorizationServer, SsoRouteResult, page};
 use crate::names::{is_reserved_actor, is_user_name};
 use crate::oauth::error::OAuthError;
 use crate::oauth::form::Parameters;
-use crate::oauth::provider::{Identified, Provider};
+use crate::oauth::provider::{IdentifiedUser, Provider};
 use crate::oauth::random::random_text;
 use crate::oauth::store::TokenSlot;
 use crate::times::after;
@@ -25,58 +25,67 @@ use crate::times::after;
 const CODE_WITHIN: Duration = Duration::from_secs(60);
 
 impl AuthorizationServer {
-    pub(super) async fn signed_in(&self, answer: &Parameters, headers: &HeaderMap) -> Routed {
+    pub(super) async fn signed_in(
+        &self,
+        answer: &Parameters,
+        headers: &HeaderMap,
+    ) -> SsoRouteResult {
         let flow = self.flow(answer, headers)?;
-        Ok(self.leave(&flow, Box::pin(self.take_person(&flow, answer)).await))
+        Ok(self.leave(&flow, Box::pin(self.take_sso_user(&flow, answer)).await))
     }
 
-    pub(super) async fn connected(&self, answer: &Parameters, headers: &HeaderMap) -> Routed {
+    pub(super) async fn connected(
+        &self,
+        answer: &Parameters,
+        headers: &HeaderMap,
+    ) -> SsoRouteResult {
         let flow = self.flow(answer, headers)?;
         Ok(self.leave(&flow, Box::pin(self.take_tokens(&flow, answer)).await))
     }
 
-    async fn take_person(&self, flow: &Flow, answer: &Parameters) -> Routed {
+    async fn take_sso_user(&self, flow: &Flow, answer: &Parameters) -> SsoRouteResult {
         let (provider, store) = (self.broker.provider()?, &self.broker.store);
         if !matches!(&flow.step, FlowStep::Provider(at) if *at == provider.rules.provider.issuer) {
             return Err(lost());
         }
         let client = self.broker.provider_client(&provider).await?;
         let mut tokens = client.redeem(&flow.attempt, answer).await?;
-        let person = Box::pin(provider.identify(&mut tokens, &flow.attempt)).await?;
-        self.check_name(&person)?;
-        let slot = TokenSlot::Provider(person.owner.clone());
+        let sso_user = Box::pin(provider.identify(&mut tokens, &flow.attempt)).await?;
+        self.check_name(&sso_user)?;
+        let slot = TokenSlot::Provider(sso_user.owner.clone());
         let put = |code| {
-            Ok(OAuthCommand::PersonPut(PersonPut {
+            Ok(OAuthCommand::SsoUserPut(SsoUserPut {
                 subject: self
                     .broker
-                    .stored_subject(&person.owner, &person.subject)
-                    .unwrap_or_else(|| person.subject.clone()),
-                groups: person.groups.clone(),
-                tokens: store.seal_in_place(&slot, &tokens)?,
+                    .stored_subject(&sso_user.owner, &sso_user.subject)
+                    .unwrap_or_else(|| sso_user.subject.clone()),
+                groups: sso_user.groups.clone(),
+                tokens: store.seal_replacing_current(&slot, &tokens)?,
                 code,
             }))
         };
         if let Some(own) = flow.own {
-            self.check_own_access(own, &provider, &person)?;
+            self.check_own_access(own, &provider, &sso_user)?;
             store.apply(|| put(None)).await?;
-            return self.finish_own(own, flow, person.owner.clone()).await;
+            return self.finish_own(own, flow, sso_user.owner.clone()).await;
         }
-        self.check_access(flow, &provider, &person)?;
-        let (code, response) = match self.send_to_issuer(flow, &person)? {
+        self.check_access(flow, &provider, &sso_user)?;
+        let (code, response) = match self.send_to_issuer(flow, &sso_user)? {
             Some((ticket, onward)) => (Some(ticket), onward),
-            None => self.finish(flow, &person.owner)?,
+            None => self.finish(flow, &sso_user.owner)?,
         };
         store.apply(|| put(code.clone())).await?;
         self.probe.wait_until_applied().await;
         Ok(response)
     }
 
-    fn check_name(&self, person: &Identified) -> Result<(), Rejected> {
-        let name = &person.owner;
+    fn check_name(&self, sso_user: &IdentifiedUser) -> Result<(), Rejected> {
+        let name = &sso_user.owner;
         let is_allowed = self.broker.store.replica.read(|state| {
             // A known account is renamed, and takes its role along.
-            let known = state.user_of_account(&person.subject);
-            let has_role = known.is_some_and(|user| state.staff_member(user.name()).is_some());
+            let known = state.user_of_account(&sso_user.subject);
+            let has_role =
+                known.is_some_and(|user| state.role_assignment_of(user.name()).is_some());
             is_user_name(state, name) && !(has_role && is_reserved_actor(name))
         });
         if name != SHARED && is_allowed {
@@ -94,9 +103,9 @@ impl AuthorizationServer {
         &self,
         flow: &Flow,
         provider: &Provider,
-        person: &Identified,
+        sso_user: &IdentifiedUser,
     ) -> Result<(), Rejected> {
-        let (name, owner) = (self.broker.server_name(&flow.server), &person.owner);
+        let (name, owner) = (self.broker.server_name(&flow.server), &sso_user.owner);
         let has_grant = || {
             self.broker.store.replica.read(|state| {
                 let mut live = state
@@ -109,7 +118,7 @@ impl AuthorizationServer {
         };
         let allowed = self
             .broker
-            .allowed(provider, flow.server, (owner, &person.groups));
+            .allowed(provider, flow.server, (owner, &sso_user.groups));
         if !allowed.is_empty() || (flow.client.is_none() && has_grant()) {
             return Ok(());
         }
@@ -133,9 +142,9 @@ impl AuthorizationServer {
     fn send_to_issuer(
         &self,
         flow: &Flow,
-        person: &Identified,
+        sso_user: &IdentifiedUser,
     ) -> Result<Option<(AuthorizationCode, Response<Bytes>)>, Rejected> {
-        let (store, owner) = (&self.broker.store, person.owner.clone());
+        let (store, owner) = (&self.broker.store, sso_user.owner.clone());
         let each_owner = store.replica.read(|state| {
             state
                 .connector(&flow.server)
@@ -165,7 +174,7 @@ impl AuthorizationServer {
         Ok(Some((ticket, self.remember(&next, onward)?)))
     }
 
-    async fn take_tokens(&self, flow: &Flow, answer: &Parameters) -> Routed {
+    async fn take_tokens(&self, flow: &Flow, answer: &Parameters) -> SsoRouteResult {
         let FlowStep::Issuer { ticket, connector } = &flow.step else {
             return Err(lost());
         };
@@ -188,7 +197,7 @@ impl AuthorizationServer {
                 Ok(OAuthCommand::Connect {
                     server,
                     connector,
-                    tokens: store.seal_in_place(&slot, &tokens)?,
+                    tokens: store.seal_replacing_current(&slot, &tokens)?,
                 })
             })
             .await?;

@@ -10,7 +10,7 @@ use serde_json::json;
 use url::Url;
 
 use super::rejected::{Rejected, json};
-use super::{AuthorizationServer, Routed};
+use super::{AuthorizationServer, SsoRouteResult};
 use crate::oauth::error::shown;
 use crate::oauth::redirects::allows;
 use crate::oauth::rules::Rules;
@@ -121,7 +121,7 @@ pub(super) fn invalid(why: &str) -> Rejected {
 }
 
 impl AuthorizationServer {
-    pub(super) fn register(&self, body: &[u8]) -> Routed {
+    pub(super) fn register(&self, body: &[u8]) -> SsoRouteResult {
         let provider = self.broker.provider()?;
         let wrong = |why| Rejected::bad("invalid_client_metadata", why);
         let client = serde_json::from_slice::<ClientMetadata>(body);

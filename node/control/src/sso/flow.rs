@@ -13,8 +13,8 @@ use url::Url;
 use tollbook_state::command::{ServerId, SignInId, TokenHash};
 
 use super::rejected::Rejected;
-use super::{AuthorizationServer, Routed, page};
-use crate::oauth::client::Attempt;
+use super::{AuthorizationServer, SsoRouteResult, page};
+use crate::oauth::client::AuthorizationAttempt;
 use crate::oauth::form::Parameters;
 use crate::times::after;
 
@@ -30,17 +30,17 @@ const PARTS_MAX: usize = 3;
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Flow {
     pub(super) step: FlowStep,
-    pub(super) attempt: Attempt,
+    pub(super) attempt: AuthorizationAttempt,
     pub(super) server: ServerId,
     /// `None` if the user came to `/connect/SERVER`.
     pub(super) client: Option<WaitingClient>,
     /// Set for a built-in client. `server` is then unused.
     #[serde(default)]
-    pub(super) own: Option<OwnPage>,
+    pub(super) own: Option<BuiltinClient>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) enum OwnPage {
+pub(super) enum BuiltinClient {
     Access,
     Console,
     /// `tollbook login`.
@@ -85,7 +85,7 @@ impl Flow {
     pub(super) fn next(&self, step: FlowStep) -> Self {
         Self {
             step,
-            attempt: Attempt::draw(),
+            attempt: AuthorizationAttempt::draw(),
             server: self.server,
             client: self.client.clone(),
             own: self.own,
@@ -182,7 +182,7 @@ impl AuthorizationServer {
     }
 
     /// Gives the browser the cookie for a step.
-    pub(super) fn remember(&self, flow: &Flow, mut response: Response<Bytes>) -> Routed {
+    pub(super) fn remember(&self, flow: &Flow, mut response: Response<Bytes>) -> SsoRouteResult {
         self.set_cookies(&mut response, flow, STEP_WITHIN)
             .ok_or_else(|| {
                 Rejected::request("`state` and `redirect_uri` together exceed 8,000 bytes")
@@ -197,7 +197,7 @@ impl AuthorizationServer {
         flow: &Flow,
         headers: &HeaderMap,
         mut page: Response<Bytes>,
-    ) -> Routed {
+    ) -> SsoRouteResult {
         let mut cookies = 0;
         for (old, parts) in self.flows(headers) {
             cookies += parts;
@@ -210,7 +210,7 @@ impl AuthorizationServer {
 
     /// Ends a step: removes its cookie, and reports a rejection to the waiting client, if there is
     /// one.
-    pub(super) fn leave(&self, flow: &Flow, next: Routed) -> Response<Bytes> {
+    pub(super) fn leave(&self, flow: &Flow, next: SsoRouteResult) -> Response<Bytes> {
         let mut response = next.unwrap_or_else(|rejected| match &flow.client {
             Some(client) => self.refuse(client, &rejected),
             None => rejected.as_page(),

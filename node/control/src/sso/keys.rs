@@ -115,7 +115,7 @@ mod tests {
     const ID: SignInId = SignInId(*b"S1gn1n000001");
 
     #[test]
-    fn what_clients_keep_is_made_as_it_was() {
+    fn token_and_client_id_derivation_is_stable() {
         let keys = SignInKeys::new(&[7; 32]);
         let NextTokens { access, refresh } = keys.next(ID, "before");
         assert_eq!(
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refresh_token_with_any_other_character_or_of_another_cluster_was_not_issued() {
+    fn a_modified_or_foreign_refresh_token_is_rejected() {
         let keys = SignInKeys::new(&[7; 32]);
         let token = keys.next(ID, "before").refresh;
         assert!(keys.issued(token.expose()).is_some());

@@ -28,7 +28,7 @@ impl AuthorizationServer {
         headers: &HeaderMap,
         sign_in: Option<SignInId>,
     ) -> Result<Option<String>, Rejected> {
-        let (replica, is_required) = (&self.broker.store.replica, self.broker.people.require_dpop);
+        let (replica, is_required) = (&self.broker.store.replica, self.broker.sso.require_dpop);
         let bound = match sign_in {
             Some(id) => {
                 self.catch_up().await?;
@@ -63,7 +63,7 @@ impl AuthorizationServer {
     }
 
     fn reject(&self, fault: SenderFault) -> Rejected {
-        self.probe.gate.note_unproven(fault);
+        self.probe.gateway.note_unproven(fault);
         Rejected::bad("invalid_dpop_proof", fault.advice())
     }
 }

@@ -13,7 +13,7 @@ use url::Url;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{
     AuthorizationCode, Command, GrantId, NewPart, OAuthCommand, PartCommand, SenderCommand,
-    ServerId, SignInEnd, SignInId, Terms, TokenHash, TokenPair,
+    ServerId, SignInEnd, SignInId, SignInTerms, TokenHash, TokenPair,
 };
 use tollbook_state::{CommandResult, Micros, SignIn};
 use tollbook_upstream::vault::VaultError;
@@ -22,7 +22,7 @@ use super::client_auth::is_same_client;
 use super::keys::NextTokens;
 use super::proofs::bound_challenge;
 use super::rejected::{Rejected, json};
-use super::{AuthorizationServer, Routed, scopes};
+use super::{AuthorizationServer, SsoRouteResult, scopes};
 use crate::oauth::broker::Admission;
 use crate::oauth::error::OAuthError;
 use crate::oauth::form::Parameters;
@@ -60,7 +60,7 @@ fn unadmitted() -> Rejected {
 }
 
 impl AuthorizationServer {
-    pub(super) async fn token(&self, form: &Parameters, headers: &HeaderMap) -> Routed {
+    pub(super) async fn token(&self, form: &Parameters, headers: &HeaderMap) -> SsoRouteResult {
         let refresh = form
             .get("refresh_token")
             .and_then(|text| self.keys.issued(text));
@@ -218,7 +218,7 @@ impl AuthorizationServer {
             .tokens
             .iter()
             .position(|pair| pair.refresh == presented);
-        let overlap = self.broker.people.refresh_overlap;
+        let overlap = self.broker.sso.refresh_overlap;
         match at.and_then(|at| sign_in.tokens.get(at + 1..)) {
             Some([]) => {
                 let admission = self
@@ -287,7 +287,7 @@ impl AuthorizationServer {
         tokens: &NextTokens,
         server: ServerId,
         admission: Admission,
-        command: impl FnOnce(Terms) -> Command,
+        command: impl FnOnce(SignInTerms) -> Command,
     ) -> Result<Option<Response<Bytes>>, Rejected> {
         let (store, until) = (&self.broker.store, admission.access_ends);
         if server == ServerId::ALL && !self.set_servers(&admission).await? {
@@ -301,7 +301,7 @@ impl AuthorizationServer {
             rules: admission.rules,
         };
         let result = store
-            .commit(command(Terms {
+            .commit(command(SignInTerms {
                 policy: admission.policy,
                 tokens: pair,
                 ends: admission.ends,
@@ -356,7 +356,7 @@ impl AuthorizationServer {
 
     /// Revoking either token ends the whole sign-in. An unknown token is not an error (RFC 7009,
     /// 2.2).
-    pub(super) async fn revoke(&self, form: &Parameters, headers: &HeaderMap) -> Routed {
+    pub(super) async fn revoke(&self, form: &Parameters, headers: &HeaderMap) -> SsoRouteResult {
         let text = form
             .get("token")
             .ok_or_else(|| Rejected::request("`token` is required"))?;

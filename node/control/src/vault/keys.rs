@@ -13,7 +13,7 @@ use tollbook_state::command::{VaultId, WrappedDataKey};
 use tollbook_upstream::secret::Reference;
 use tollbook_upstream::vault::{DataKey, VaultError, WrappingKey};
 
-use super::plugin::SealProgram;
+use super::plugin::SealPlugin;
 use super::rotate::RotateError;
 use crate::config::SealConfig;
 use crate::dir::{Dir, DirError, supplied_seal_keys};
@@ -23,7 +23,7 @@ pub(super) struct SealKeys {
     dir: Dir,
     /// `[seal] key`. If `None`, the keys are in `keys/seal.key`, which Tollbook writes.
     given: Option<Reference>,
-    program: Option<SealProgram>,
+    plugin: Option<SealPlugin>,
     /// Newest first; empty if the keys cannot be read.
     tokens: RwLock<Vec<Token>>,
 }
@@ -32,11 +32,11 @@ impl SealKeys {
     /// Reads the keys. If they are unusable, the node still serves whatever needs no credential.
     pub(super) fn new(dir: Dir, seal: &SealConfig) -> Self {
         let given = seal.key.as_deref();
-        let program = seal.program.as_ref();
+        let plugin = seal.plugin.as_ref();
         let keys = Self {
             dir,
             given: given.and_then(|text| Reference::parse(text).ok()),
-            program: program.map(|path| SealProgram(PathBuf::from(path))),
+            plugin: plugin.map(|path| SealPlugin(PathBuf::from(path))),
             tokens: RwLock::default(),
         };
         keys.look();
@@ -61,7 +61,7 @@ impl SealKeys {
     }
 
     /// Whether Tollbook manages the key file, and may write it.
-    pub(super) fn are_ours(&self) -> bool {
+    pub(super) fn are_self_managed(&self) -> bool {
         self.given.is_none()
     }
 
@@ -77,14 +77,14 @@ impl SealKeys {
 
     /// Stores a key as the newest. A key file that cannot be read is not overwritten.
     pub(super) fn take(&self, key: Token) -> Result<(), RotateError> {
-        if !self.are_ours() {
+        if !self.are_self_managed() {
             return Err(RotateError::KeyGiven);
         }
         let mut tokens = self.tokens.write();
         let mut all = self.read()?;
         if all.iter().all(|known| known.id() != key.id()) {
             all.insert(0, key);
-            self.dir.keep_seal_keys(&all)?;
+            self.dir.store_seal_keys(&all)?;
         }
         *tokens = all;
         Ok(())
@@ -93,7 +93,7 @@ impl SealKeys {
     /// Adds a new key in front of leaked ones. If the keys are managed externally, the operator
     /// must already have done that: the first key must not unwrap any data key yet.
     pub(super) fn replace(&self, row: Option<&VaultRow>) -> Result<(), RotateError> {
-        if self.program.is_some() {
+        if self.plugin.is_some() {
             // The plugin manages its own key rotation.
             return Ok(());
         }
@@ -113,10 +113,10 @@ impl SealKeys {
     pub(super) fn forget(&self, opens_all: impl Fn(&Token) -> bool) {
         let mut tokens = self.tokens.write();
         let newest = tokens.first().filter(|newest| opens_all(newest)).cloned();
-        let Some(newest) = newest.filter(|_| self.are_ours() && tokens.len() > 1) else {
+        let Some(newest) = newest.filter(|_| self.are_self_managed() && tokens.len() > 1) else {
             return;
         };
-        match self.dir.keep_seal_keys(std::slice::from_ref(&newest)) {
+        match self.dir.store_seal_keys(std::slice::from_ref(&newest)) {
             Ok(()) => *tokens = vec![newest],
             Err(error) => tracing::warn!(%error,
                 "cannot remove the previous key-encryption key from its file"),
@@ -131,18 +131,18 @@ impl SealKeys {
     }
 
     /// Unwraps a data key with the seal plugin; `None` if no plugin is configured.
-    pub(super) async fn unwrap_outside(
+    pub(super) async fn unwrap_with_plugin(
         &self,
         number: u32,
         wrapped: &[u8],
     ) -> Option<Result<DataKey, RotateError>> {
-        let program = self.program.as_ref()?;
-        let bytes = match program.run("unwrap", wrapped).await {
+        let plugin = self.plugin.as_ref()?;
+        let bytes = match plugin.run("unwrap", wrapped).await {
             Ok(bytes) => bytes,
             Err(error) => return Some(Err(error.into())),
         };
         let key = DataKey::given(number, &bytes);
-        Some(key.ok_or_else(|| super::plugin::SealProgramError::Wrong.into()))
+        Some(key.ok_or_else(|| super::plugin::SealPluginError::Wrong.into()))
     }
 
     /// Wraps a data key, with the seal plugin if one is configured.
@@ -151,9 +151,9 @@ impl SealKeys {
         vault: &VaultId,
         key: &DataKey,
     ) -> Result<Vec<u8>, RotateError> {
-        match &self.program {
-            Some(program) => {
-                let mut wrapped = program.run("wrap", key.bytes()).await?;
+        match &self.plugin {
+            Some(plugin) => {
+                let mut wrapped = plugin.run("wrap", key.bytes()).await?;
                 Ok(std::mem::take(&mut *wrapped))
             }
             None => Ok(by(&self.newest()?).wrap(vault, key)?),
@@ -161,9 +161,9 @@ impl SealKeys {
     }
 
     /// The key to send to members that lack it; `None` if the keys are managed externally.
-    pub(super) fn to_hand_on(&self) -> Option<Token> {
+    pub(super) fn key_for_peers(&self) -> Option<Token> {
         let tokens = self.tokens.read();
-        tokens.first().filter(|_| self.are_ours()).cloned()
+        tokens.first().filter(|_| self.are_self_managed()).cloned()
     }
 }
 

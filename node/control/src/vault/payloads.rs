@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use tollbook_gate::payload::{PayloadSecret, PayloadSecrets};
 use tollbook_raft::Members;
 use tollbook_state::command::{Command, VaultCommand};
-use tollbook_state::{GATE_ACTOR, State, payload_secret, sealed_by};
+use tollbook_state::{GATEWAY_ACTOR, State, payload_secret, sealed_by};
 use tollbook_upstream::vault::{SealContext, VaultError};
 
 use super::{RotateError, Vault, rotate};
@@ -40,7 +40,10 @@ impl PayloadSecrets for VaultSecrets {
     fn create(&self) -> BoxFuture<'_, Option<u32>> {
         Box::pin(async {
             // The node's background task reports a failure, once and not for each call.
-            let created = self.vault.begin_payloads(&self.members, GATE_ACTOR).await;
+            let created = self
+                .vault
+                .begin_payloads(&self.members, GATEWAY_ACTOR)
+                .await;
             created.ok()
         })
     }

@@ -15,16 +15,16 @@ use tokio::process::{Child, Command};
 use zeroize::Zeroizing;
 
 /// The timeout for one run. Users, or a starting node, are waiting for it.
-const PROGRAM_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+const STDIO_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: usize = 4096;
 
 /// The seal plugin, identified by the path of its executable.
 #[derive(Clone, Debug)]
-pub(super) struct SealProgram(pub(super) PathBuf);
+pub(super) struct SealPlugin(pub(super) PathBuf);
 
 /// Why the plugin returned no usable output.
 #[derive(Debug, Error)]
-pub(crate) enum SealProgramError {
+pub(crate) enum SealPluginError {
     #[error("`[seal] program` ended with {status}; its output is in this node's process log")]
     Failed { status: ExitStatus },
     #[error("`[seal] program` did not finish within 10 s and was killed")]
@@ -52,29 +52,29 @@ impl Drop for ProcessGroup {
     }
 }
 
-impl SealProgram {
+impl SealPlugin {
     /// Runs the plugin with `input` on stdin, and returns its stdout. `verb` is `wrap` or `unwrap`.
     pub(super) async fn run(
         &self,
         verb: &'static str,
         input: &[u8],
-    ) -> Result<Zeroizing<Vec<u8>>, SealProgramError> {
+    ) -> Result<Zeroizing<Vec<u8>>, SealPluginError> {
         let mut command = Command::new(&self.0);
         command.arg(verb).env_clear().process_group(0);
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         command.stderr(Stdio::piped()).kill_on_drop(true);
-        let child = command.spawn().map_err(SealProgramError::Start)?;
+        let child = command.spawn().map_err(SealPluginError::Start)?;
         let answer =
-            tokio::time::timeout(PROGRAM_ANSWERED_WITHIN, answer(ProcessGroup(child), input));
-        answer.await.map_err(|_late| SealProgramError::Late)?
+            tokio::time::timeout(STDIO_ANSWERED_WITHIN, answer(ProcessGroup(child), input));
+        answer.await.map_err(|_late| SealPluginError::Late)?
     }
 }
 
 async fn answer(
     mut group: ProcessGroup,
     input: &[u8],
-) -> Result<Zeroizing<Vec<u8>>, SealProgramError> {
+) -> Result<Zeroizing<Vec<u8>>, SealPluginError> {
     let child = &mut group.0;
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let write = async {
@@ -85,31 +85,31 @@ async fn answer(
         Ok(())
     };
     let ((), printed, said) = tokio::try_join!(write, bounded(stdout), bounded(stderr))?;
-    let status = child.wait().await.map_err(SealProgramError::Start)?;
+    let status = child.wait().await.map_err(SealPluginError::Start)?;
     if !said.is_empty() {
         let said = String::from_utf8_lossy(&said);
         tracing::warn!(said = said.trim(), "`[seal] program` wrote to stderr");
     }
     if !status.success() {
-        return Err(SealProgramError::Failed { status });
+        return Err(SealPluginError::Failed { status });
     }
     if printed.is_empty() {
-        return Err(SealProgramError::Silent);
+        return Err(SealPluginError::Silent);
     }
     Ok(printed)
 }
 
 async fn bounded(
     from: Option<impl AsyncRead + Unpin>,
-) -> Result<Zeroizing<Vec<u8>>, SealProgramError> {
+) -> Result<Zeroizing<Vec<u8>>, SealPluginError> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(OUTPUT_BYTES_MAX + 1));
     if let Some(from) = from {
         let most = u64::try_from(OUTPUT_BYTES_MAX + 1).unwrap_or(u64::MAX);
         let read = from.take(most).read_to_end(&mut bytes).await;
-        read.map_err(SealProgramError::Start)?;
+        read.map_err(SealPluginError::Start)?;
     }
     if bytes.len() > OUTPUT_BYTES_MAX {
-        return Err(SealProgramError::Long);
+        return Err(SealPluginError::Long);
     }
     Ok(bytes)
 }
@@ -126,9 +126,9 @@ mod tests {
         let folder = TempDir::new().unwrap();
         let path = folder.path().join("seal");
         let text = format!("#!/bin/sh\n{script}\n");
-        crate::dir::write_whole(&path, text.as_bytes(), 0o700).unwrap();
+        crate::dir::write_atomically(&path, text.as_bytes(), 0o700).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).unwrap();
-        let ended = SealProgram(path).run("wrap", &[7; 32]).await;
+        let ended = SealPlugin(path).run("wrap", &[7; 32]).await;
         ended
             .map(|bytes| bytes.to_vec())
             .map_err(|error| error.to_string())
@@ -137,7 +137,7 @@ mod tests {
     /// The cases run sequentially, because a script that is still open for writing cannot be
     /// executed.
     #[tokio::test]
-    async fn what_it_prints_counts_if_it_ends_well_and_in_time() {
+    async fn plugin_output_is_used_only_if_it_exits_successfully_in_time() {
         assert_eq!(run("cat").await, Ok(vec![7; 32]));
         assert_eq!(run("printf $1$HOME").await, Ok(b"wrap".to_vec()));
         let failed = run("cat; echo no slot >&2; exit 3").await.unwrap_err();

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use tollbook_audit::{unhex, unhex_all};
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_raft::{AskHook, Members, NodeId};
+use tollbook_raft::{Members, NodeId, PeerRequestHandler};
 use tollbook_state::command::VaultId;
 use tollbook_upstream::vault::{DataKey, VaultError};
 
@@ -48,7 +48,7 @@ struct KeyProof {
 }
 
 /// The handler for other members' key challenges.
-pub(crate) fn hook(vault: Arc<Vault>) -> AskHook {
+pub(crate) fn hook(vault: Arc<Vault>) -> PeerRequestHandler {
     Arc::new(move |_from, message| {
         let vault = Arc::clone(&vault);
         Box::pin(async move {
@@ -78,14 +78,18 @@ impl Vault {
         let (nonce, vault, wrapped) = read().ok_or("unreadable")?;
         let handed_on = question.seal_key.map(Zeroizing::new);
         // A node with `[seal] key` uses only the configured key.
-        if let Some(text) = handed_on.filter(|_| self.keys.are_ours()) {
+        if let Some(text) = handed_on.filter(|_| self.keys.are_self_managed()) {
             let key =
                 Token::parse_as(TokenClass::Seal, &text).map_err(|error| error.to_string())?;
             self.keys.take(key).map_err(|error| told(&error))?;
         }
         let key = match self.keys.unwrap(&vault, &wrapped) {
             Some(key) => key,
-            None => match self.keys.unwrap_outside(question.number, &wrapped).await {
+            None => match self
+                .keys
+                .unwrap_with_plugin(question.number, &wrapped)
+                .await
+            {
                 Some(opened) => opened.map_err(|error| told(&error))?,
                 None => return Err("its key-encryption key does not decrypt it".to_owned()),
             },

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use tollbook_gate::gate::Gate;
+use tollbook_gate::gateway::Gateway;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{CommitError, LinkError, Members, NodeId};
 use tollbook_state::command::{
@@ -17,7 +17,7 @@ use tollbook_state::{CommandResult, VaultRow, limits, sealed_by};
 use tollbook_upstream::vault::{DataKey, SealContext, VaultError};
 
 use super::keys::by;
-use super::plugin::SealProgramError;
+use super::plugin::SealPluginError;
 use super::{VAULT_CHECK_EVERY, Vault, proof};
 use crate::dir::DirError;
 
@@ -47,7 +47,7 @@ pub(crate) enum RotateError {
     #[error("the signing key was not stored; check the credential limits, and try again")]
     SigningKey,
     #[error("`[seal] program` did not return a wrapped key")]
-    Program(#[from] SealProgramError),
+    Plugin(#[from] SealPluginError),
     #[error("node {node} cannot decrypt the new data key: {reason}")]
     Refused { node: NodeId, reason: String },
     #[error("node {node} is not responding; try again when it is back, or remove it")]
@@ -94,7 +94,7 @@ pub(crate) async fn rotate(
     };
     let key = DataKey::generate(next)?;
     let wrapped = vault.keys.wrap(&id, &key).await?;
-    let seal_key = vault.keys.to_hand_on();
+    let seal_key = vault.keys.key_for_peers();
     proof::ask_all(members, (&id, &wrapped, &key), seal_key.as_ref()).await?;
     vault.remember(&wrapped, &key);
     let put = key_put(actor, (id, &key, wrapped), &recovery, leaked)?;
@@ -151,7 +151,7 @@ impl Vault {
 
     /// Re-encrypts the next batch of values that an older key encrypts. Values that cannot be
     /// decrypted are logged once and added to `damaged`, so that they do not block the others.
-    fn next_values(&self, damaged: &mut Damaged) -> Result<Vec<Resealed>, VaultError> {
+    fn next_values(&self, damaged: &mut UndecryptableValues) -> Result<Vec<Resealed>, VaultError> {
         let (row, newest) = self.sealing()?;
         for key in &row.keys {
             self.unwrapped(&row, key.number)?;
@@ -164,7 +164,7 @@ impl Vault {
                 .map(|(id, version, sealed)| (id, version, sealed.to_vec()))
                 .collect()
         });
-        let mut anew = Vec::new();
+        let mut renewed = Vec::new();
         for (credential, version, sealed) in old {
             let place = SealContext {
                 vault: row.id,
@@ -186,17 +186,20 @@ impl Vault {
                 damaged.insert((credential, version));
                 continue;
             };
-            anew.push(Resealed {
+            renewed.push(Resealed {
                 credential,
                 version,
                 sealed: newest.seal(&place, &value)?,
             });
         }
-        Ok(anew)
+        Ok(renewed)
     }
 
     /// The next command of a key rotation, if there is one.
-    fn next_step(&self, damaged: &mut Damaged) -> Result<Option<VaultCommand>, VaultError> {
+    fn next_step(
+        &self,
+        damaged: &mut UndecryptableValues,
+    ) -> Result<Option<VaultCommand>, VaultError> {
         let values = self.next_values(damaged)?;
         if !values.is_empty() {
             return Ok(Some(VaultCommand::Reseal { values }));
@@ -212,19 +215,19 @@ impl Vault {
 }
 
 /// Values that cannot be decrypted, by credential and version.
-type Damaged = HashSet<(CredentialId, u64)>;
+type UndecryptableValues = HashSet<(CredentialId, u64)>;
 
 /// On the leader, re-encrypts all values with the newest data key, and then removes the previous
 /// key. Runs until the node stops.
-pub(crate) async fn keep_sealed(vault: Arc<Vault>, gate: Arc<Gate>) {
-    let mut damaged = Damaged::new();
+pub(crate) async fn reencrypt_after_rotation(vault: Arc<Vault>, gateway: Arc<Gateway>) {
+    let mut damaged = UndecryptableValues::new();
     loop {
-        let is_changing = gate
+        let is_changing = gateway
             .replica
             .read(|state| state.vault().is_some_and(|row| row.keys.len() > 1));
-        if is_changing && gate.members.status().leads {
+        if is_changing && gateway.members.status().leads {
             match vault.next_step(&mut damaged) {
-                Ok(Some(step)) => match gate.replica.commit(&Command::Vault(step)).await {
+                Ok(Some(step)) => match gateway.replica.commit(&Command::Vault(step)).await {
                     Ok(_) => continue,
                     Err(error) => tracing::warn!(%error, "cannot re-encrypt the credentials yet"),
                 },
@@ -232,7 +235,7 @@ pub(crate) async fn keep_sealed(vault: Arc<Vault>, gate: Arc<Gate>) {
                 Err(error) => tracing::warn!(%error, "this node cannot re-encrypt the credentials"),
             }
         }
-        if gate.health.stops_within(VAULT_CHECK_EVERY).await {
+        if gateway.health.stops_within(VAULT_CHECK_EVERY).await {
             return;
         }
     }

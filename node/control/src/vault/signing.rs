@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tollbook_gate::signing::SigningKeyStore;
 use tollbook_raft::Members;
 use tollbook_state::command::{Command, CredentialId, GrantId, VaultCommand, signing_key_name};
-use tollbook_state::{GATE_ACTOR, Micros};
+use tollbook_state::{GATEWAY_ACTOR, Micros};
 use tollbook_upstream::jws::JwsKey;
 use tollbook_upstream::secret::Reference;
 use tollbook_upstream::vault::VaultError;
@@ -69,7 +69,7 @@ impl SigningKeyStore for VaultSigningKeys {
             // All nodes give the first key the same name, so only one of them stores it.
             if let Err(error) = self
                 .vault
-                .add_signing_key(&self.members, GATE_ACTOR, Micros(0))
+                .add_signing_key(&self.members, GATEWAY_ACTOR, Micros(0))
                 .await
             {
                 tracing::warn!(error = %with_causes(&error), "cannot create the signing key");

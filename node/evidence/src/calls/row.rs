@@ -163,7 +163,8 @@ pub struct CallApproval {
     /// Microseconds since the Unix epoch.
     pub t: u64,
     /// The approver.
-    pub person: String,
+    #[serde(rename = "person")]
+    pub user: String,
     /// `approve` or `refuse`.
     pub decision: String,
     /// The reason for a rejection.

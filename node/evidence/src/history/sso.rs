@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-use tollbook_state::{GATE_ACTOR, UserKey};
+use tollbook_state::{GATEWAY_ACTOR, UserKey};
 
 use super::change::RecordedChange;
 
@@ -122,7 +122,9 @@ impl SsoDecisions {
     pub(super) fn add(&mut self, change: &RecordedChange) {
         let mut changed = change.fields.iter().filter(|it| it.before != it.after);
         match &*change.action {
-            "grant_put" if change.actor == GATE_ACTOR && changed.any(|it| it.name == "policy") => {
+            "grant_put"
+                if change.actor == GATEWAY_ACTOR && changed.any(|it| it.name == "policy") =>
+            {
                 let indices = self.policies.entry(change.target.clone()).or_default();
                 indices.push(change.index);
             }

@@ -11,7 +11,7 @@ use tollbook_audit::Micros;
 use tollbook_audit::commitment::REPLY;
 use tollbook_audit::evidence::{SignedRecords, StagedExport};
 use tollbook_audit::read::{RecordKind, RecordView};
-use tollbook_audit::report::Covered;
+use tollbook_audit::report::CheckpointCoverage;
 
 use super::{PackageError, Recipients, commitment, opens};
 use crate::calls::{CallFilter, PayloadLine};
@@ -69,7 +69,7 @@ pub fn attach_payloads<E: From<PackageError>>(
 /// A filter that selects the exported calls of the period.
 fn filter_of(export: &StagedExport) -> Result<CallFilter, PackageError> {
     let (report, query) = (export.verification(), export.query());
-    let (Covered::To { size, .. }, None) = (report.covered, &report.finding) else {
+    let (CheckpointCoverage::To { size, .. }, None) = (report.covered, &report.finding) else {
         return Err(PackageError::NotVerified);
     };
     let selection = report.partial.as_ref().map(|partial| &partial.selection);

@@ -120,12 +120,12 @@ impl ApprovalLedger {
             return;
         };
         if approval.decision != "approve" {
-            request.rejected_by = Some(approval.person);
+            request.rejected_by = Some(approval.user);
         } else if request.first_attempt == approval.call
             && request.call.policy == Some(approval.policy_digest)
             && request.call.definition == approval.tool_definition
         {
-            request.approvals.push((approval.person, index, approval.t));
+            request.approvals.push((approval.user, index, approval.t));
         }
     }
 
@@ -160,22 +160,22 @@ impl ApprovalLedger {
             return fault("does not exist, or was already used".to_owned());
         };
         let mut has_unknown_roles = false;
-        let approvers = request.approvers(intent, need.ask, history, |person| {
-            let role = may_approve(history, person, (index, intent.t));
+        let approvers = request.approvers(intent, need.ask, history, |user| {
+            let role = may_approve(history, user, (index, intent.t));
             has_unknown_roles |= role.is_none();
             role != Some(false)
         });
         let arguments = request.arguments.zip(need.arguments);
         if let Some(call) = &request.used_by {
             fault(format!("was already used by call {call}"));
-        } else if let Some(person) = &request.rejected_by {
-            fault(format!("was rejected by `{person}`"));
+        } else if let Some(user) = &request.rejected_by {
+            fault(format!("was rejected by `{user}`"));
         } else if request.call != RequestedCall::of(intent) {
             fault("was for another tool, tool definition or policy".to_owned());
         } else if arguments.is_some_and(|(approved, sent)| approved != sent) {
             fault("was for other arguments".to_owned());
-        } else if approvers.count < usize::from(need.ask.people) {
-            let (count, needed) = (approvers.count, need.ask.people);
+        } else if approvers.count < usize::from(need.ask.approver_count) {
+            let (count, needed) = (approvers.count, need.ask.approver_count);
             fault(format!(
                 "had {count} of the {needed} valid approvals that the rule `{rule}` requires"
             ));
@@ -222,30 +222,30 @@ impl TrackedRequest {
         let loosely = |name: &str| name.trim().to_lowercase();
         let owner = intent.owner.as_deref().map(loosely);
         let wait = u64::from(ask.seconds) * 1_000_000;
-        let (mut people, mut until) = (BTreeSet::new(), self.asked_at.saturating_add(wait));
+        let (mut approvers, mut until) = (BTreeSet::new(), self.asked_at.saturating_add(wait));
         // A partial export does not show which other users have had a name.
         let users = (!history.is_partial()).then(|| history.users());
         let owner_id = users.and_then(|users| Some(&users.owner_of(&intent.grant)?.id));
-        for (person, index, t) in &self.approvals {
-            let id = users.and_then(|users| Some(&users.holder_at(person, *index)?.id));
-            let is_owner = Some(loosely(person)) == owner || (id.is_some() && id == owner_id);
-            if *t < until && !is_owner && has_role(person) {
-                people.insert(id.cloned().unwrap_or_else(|| loosely(person)));
-                if people.len() >= usize::from(ask.people) {
+        for (user, index, t) in &self.approvals {
+            let id = users.and_then(|users| Some(&users.holder_at(user, *index)?.id));
+            let is_owner = Some(loosely(user)) == owner || (id.is_some() && id == owner_id);
+            if *t < until && !is_owner && has_role(user) {
+                approvers.insert(id.cloned().unwrap_or_else(|| loosely(user)));
+                if approvers.len() >= usize::from(ask.approver_count) {
                     until = until.max(t.saturating_add((until - self.asked_at).min(GRACE_US)));
                 }
             }
         }
         ValidApprovals {
-            count: people.len(),
+            count: approvers.len(),
             until,
         }
     }
 }
 
 /// Whether a user could approve calls at this index and time, if the log says so.
-fn may_approve(history: &History, person: &str, (index, t): (u64, u64)) -> Option<bool> {
-    match history.state(ObjectKind::Role, &user_key(person), index).0 {
+fn may_approve(history: &History, user: &str, (index, t): (u64, u64)) -> Option<bool> {
+    match history.state(ObjectKind::Role, &user_key(user), index).0 {
         ObjectState::Exists(role) => Some(
             matches!(role.get("role"), Some("approver" | "administrator"))
                 && role.time("expires").ok()?.is_none_or(|end| t < end),

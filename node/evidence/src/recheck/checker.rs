@@ -313,8 +313,10 @@ impl<'h> CallChecker<'h> {
                 }
             } else if let Some(ask) = rule.ask.filter(|_| !rule.indeterminate) {
                 let (_, all) = needed.get_or_insert((name, ask));
-                (all.seconds, all.people) =
-                    (all.seconds.min(ask.seconds), all.people.max(ask.people));
+                (all.seconds, all.approver_count) = (
+                    all.seconds.min(ask.seconds),
+                    all.approver_count.max(ask.approver_count),
+                );
             } else if rule.seen.is_empty() {
                 found.violates(ViolationKind::Rule, format!("the rule `{name}` denies it"));
             } else {

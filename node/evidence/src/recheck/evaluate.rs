@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use tollbook_audit::commitment::{ARGUMENTS, commit};
 use tollbook_audit::{hex, unhex};
-use tollbook_policy::json::{self, Json, Spare};
+use tollbook_policy::json::{self, Json, TapeBuffers};
 use tollbook_policy::{
-    Cause, MethodVerdict, Permit, Pin, Policy, Schema, ToolDefinition, Verdict, call_digest,
+    Cause, MethodDecision, Permit, Pin, Policy, Schema, ToolDefinition, Verdict, call_digest,
 };
 
 use super::records::{CUT, CheckedIntent};
@@ -71,7 +71,7 @@ pub(super) struct CallEvaluator<'h> {
     /// By digest; `None` if the text is missing or has another digest.
     policies: HashMap<String, Option<Rc<Policy>>>,
     definitions: HashMap<String, Option<Rc<RecordedDefinition>>>,
-    spare: Spare,
+    spare: TapeBuffers,
 }
 
 fn cached<T>(
@@ -96,7 +96,7 @@ impl<'h> CallEvaluator<'h> {
             history,
             policies: HashMap::new(),
             definitions: HashMap::new(),
-            spare: Spare::default(),
+            spare: TapeBuffers::default(),
         }
     }
 
@@ -178,7 +178,7 @@ impl<'h> CallEvaluator<'h> {
                 found.cannot_check(reason);
             }
             policy
-                .stand_in(tool, intent.keys().as_deref(), &intent.clear())
+                .substitute_arguments(tool, intent.keys().as_deref(), &intent.clear())
                 .ok_or(reason)
         });
         let json = text.and_then(|text| {
@@ -236,9 +236,9 @@ impl<'h> CallEvaluator<'h> {
 
 fn permit_for_method(policy: &Policy, method: &str, found: &mut CallFindings) -> Option<Permit> {
     match policy.method(method) {
-        MethodVerdict::Allow(permit) => return Some(permit),
-        MethodVerdict::Pass => {}
-        MethodVerdict::Call | MethodVerdict::Deny(_) | MethodVerdict::Drop => {
+        MethodDecision::Allow(permit) => return Some(permit),
+        MethodDecision::Pass => {}
+        MethodDecision::Call | MethodDecision::Deny(_) | MethodDecision::Drop => {
             found.violates(ViolationKind::Rule, "the policy does not allow this method");
         }
     }

@@ -134,7 +134,8 @@ pub(super) struct CheckedApproval {
     pub(super) t: u64,
     pub(super) grant: String,
     pub(super) request: String,
-    pub(super) person: String,
+    #[serde(rename = "person")]
+    pub(super) user: String,
     pub(super) decision: String,
     pub(super) policy_digest: String,
     pub(super) tool_definition: Option<String>,

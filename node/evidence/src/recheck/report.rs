@@ -64,7 +64,6 @@ impl fmt::Display for Violation {
 /// Why a part of a call's check was impossible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "`explanation` describes each variant")]
 pub enum UncheckedReason {
     Unsigned,
     BeforeUpgrade,

@@ -151,10 +151,10 @@ fn a_call_is_found_by_its_id_or_a_prefix_even_if_the_clock_was_wrong() {
 fn a_call_has_the_approvals_of_its_own_request() {
     let mut log = TestLog::new();
     let first = log.intent("ann", "pay", &format!(r#"{DENY},"request":"r1""#));
-    for (grant, person) in [("id-ann", "ben"), ("id-cem", "eve"), ("id-ann", "cem")] {
+    for (grant, user) in [("id-ann", "ben"), ("id-cem", "eve"), ("id-ann", "cem")] {
         log.wait(2 * HOUR);
         let fields =
-            format!(r#""grant":"{grant}","request":"r1","person":"{person}","decision":"approve""#);
+            format!(r#""grant":"{grant}","request":"r1","person":"{user}","decision":"approve""#);
         log.record("approval", &first, &fields);
     }
     let second = log.intent("ann", "pay", r#""allow","request":"r1""#);
@@ -162,8 +162,8 @@ fn a_call_has_the_approvals_of_its_own_request() {
         let mut query = query(filter(json!({"call": call})));
         query.approvals = true;
         let (rows, _) = run(log.open(), &query).unwrap();
-        let people = rows[0].approvals.iter().flatten().map(|one| &*one.person);
-        assert_eq!(people.collect::<Vec<_>>(), ["ben", "cem"]);
+        let users = rows[0].approvals.iter().flatten().map(|one| &*one.user);
+        assert_eq!(users.collect::<Vec<_>>(), ["ben", "cem"]);
         assert_eq!(rows[0].approved_call.as_ref(), used_by);
     }
 }

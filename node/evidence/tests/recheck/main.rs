@@ -142,12 +142,12 @@ impl Scenario {
             ..large
         });
         let definition = tollbook_policy::ToolDefinition::read(REFUND.to_owned()).unwrap();
-        for person in approvers {
+        for user in approvers {
             self.log.wait(SECOND);
             let approval = Approval {
                 grant: ANNA,
                 request: "7f3k2m",
-                person,
+                user,
                 decision: "approve",
                 reason: None,
                 call_digest: "00",

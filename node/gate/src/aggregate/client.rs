@@ -10,14 +10,14 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_mcp::headers::INVALID_PARAMS;
 use tollbook_mcp::{Era, JsonReply, reply, sse};
-use tollbook_policy::{MethodVerdict, Policy};
+use tollbook_policy::{MethodDecision, Policy};
 use tollbook_upstream::clock::Moment;
-use tollbook_upstream::headers::{EVENTS, Forms};
+use tollbook_upstream::headers::{AcceptedFormats, EVENTS};
 
-use crate::answer::refusal::{Asker, Refusal};
-use crate::answer::reply::{Answer, Reply};
+use crate::answer::refusal::{Refusal, RequesterInfo};
+use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::Call;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::{self, Grant, GrantPart};
 use crate::inbound::{AggregatePath, Inbound};
 use crate::read::{self, RequestFacts};
@@ -25,7 +25,7 @@ use crate::sessions::merged::{ClientSession, ServerSession};
 
 /// The pipeline steps that follow the rewrite. See `request.rs`.
 pub(crate) type CallSteps =
-    for<'a> fn(&'a Arc<Gate>, &'a Grant, Call, &'a mut Answer) -> BoxFuture<'a, Reply>;
+    for<'a> fn(&'a Arc<Gateway>, &'a Grant, Call, &'a mut ResponseSender) -> BoxFuture<'a, Reply>;
 
 /// The result of rewriting a request.
 #[derive(Debug)]
@@ -46,11 +46,11 @@ impl Rewritten {
 /// client's request use a clone.
 #[derive(Clone, Debug)]
 pub(crate) struct AggregateClient {
-    pub(super) gate: Arc<Gate>,
+    pub(super) gateway: Arc<Gateway>,
     pub(super) whole: Grant,
     pub(super) is_searching: bool,
     pub(super) headers: HeaderMap,
-    pub(super) asker: Asker,
+    pub(super) asker: RequesterInfo,
     pub(super) session: Option<Arc<ClientSession>>,
     pub(super) steps: CallSteps,
     from: Option<IpAddr>,
@@ -60,18 +60,18 @@ pub(crate) struct AggregateClient {
 impl AggregateClient {
     /// Moves the headers out of `inbound`.
     pub(crate) fn new(
-        gate: &Arc<Gate>,
+        gateway: &Arc<Gateway>,
         whole: Grant,
         inbound: &mut Inbound,
         steps: CallSteps,
     ) -> Self {
         Self {
-            gate: Arc::clone(gate),
+            gateway: Arc::clone(gateway),
             whole,
             is_searching: inbound.aggregate == Some(AggregatePath::Search),
             from: inbound.from(),
             headers: std::mem::take(&mut inbound.headers),
-            asker: Asker::UNREAD,
+            asker: RequesterInfo::UNREAD,
             session: None,
             steps,
             received: inbound.received,
@@ -82,7 +82,7 @@ impl AggregateClient {
     pub(super) fn enter(&mut self, call: &Call) -> Result<(), Refusal> {
         self.asker = call.asker();
         if let Some(own) = call.session() {
-            let (all, now) = (&self.gate.sessions.merged, call.received());
+            let (all, now) = (&self.gateway.sessions.merged, call.received());
             let found = all.find(self.whole.id, &own.upstream_id, now);
             self.session = Some(found.ok_or(Refusal::SessionUnknown)?);
         }
@@ -104,12 +104,12 @@ impl AggregateClient {
 
     /// Returns the grant's parts if this node is in contact with a quorum and the grant is active.
     pub(super) fn check_active(&self) -> Result<Vec<GrantPart>, Refusal> {
-        self.gate.health.check_quorum()?;
-        grants::parts(&self.gate.replica, &self.whole)
+        self.gateway.health.check_quorum()?;
+        grants::parts(&self.gateway.replica, &self.whole)
     }
 
     pub(super) fn part(&self, prefix: &str) -> Result<Option<GrantPart>, Refusal> {
-        grants::part(&self.gate.replica, &self.whole, prefix)
+        grants::part(&self.gateway.replica, &self.whole, prefix)
     }
 
     /// The current grant part for a server session. The token that opened the session may have been
@@ -144,8 +144,8 @@ impl AggregateClient {
     /// The part's active policy. `None`, which denies everything, if it has none or it does not
     /// compile.
     pub(super) async fn policy(&self, part: &GrantPart) -> Option<Arc<Policy>> {
-        let in_force = self.gate.policies.in_force(&part.grant).await;
-        in_force.ok().flatten().map(|(_, policy)| policy)
+        let active_policy = self.gateway.policies.active_policy(&part.grant).await;
+        active_policy.ok().flatten().map(|(_, policy)| policy)
     }
 
     /// The servers whose policy allows a method.
@@ -153,7 +153,7 @@ impl AggregateClient {
         let mut allowing = Vec::new();
         for part in parts {
             let policy = self.policy(part).await;
-            if policy.is_some_and(|it| matches!(it.method(method), MethodVerdict::Allow(_))) {
+            if policy.is_some_and(|it| matches!(it.method(method), MethodDecision::Allow(_))) {
                 allowing.push(part.clone());
             }
         }
@@ -167,7 +167,7 @@ impl AggregateClient {
             self.facts(&self.headers, self.era()),
             (text.to_owned(), None),
         );
-        let mut call = read::rewritten(&self.gate, &part.grant, facts, message).await?;
+        let mut call = read::rewritten(&self.gateway, &part.grant, facts, message).await?;
         call.unsendable = Some(Box::new(Refusal::Stale));
         Ok(Rewritten::Call(Box::new(part.grant), Box::new(call)))
     }
@@ -183,7 +183,7 @@ impl AggregateClient {
             return Reply::empty(StatusCode::ACCEPTED);
         };
         let reply = Reply::from(make(id));
-        if Forms::taken(&self.headers) != Forms::Events {
+        if AcceptedFormats::taken(&self.headers) != AcceptedFormats::Events {
             return reply;
         }
         let event = sse::frame(&reply.body);

@@ -39,7 +39,7 @@ pub(super) async fn initialize(
     client: &AggregateClient,
     message: &Message,
 ) -> Result<Reply, Refusal> {
-    let (gate, whole, params) = (&client.gate, &client.whole, stored_params(message)?);
+    let (gateway, whole, params) = (&client.gateway, &client.whole, stored_params(message)?);
     let asked = message
         .initialize_version()
         .and_then(|name| Version::of(&name));
@@ -53,17 +53,17 @@ pub(super) async fn initialize(
     let own = Session {
         upstream_id: Uuid::now_v7().to_string(),
         protocol: version.to_owned(),
-        owner: Some(gate.sessions.node),
+        owner: Some(gateway.sessions.node),
     };
-    let id = gate.sessions.key.seal(&own, whole.id, whole.server);
+    let id = gateway.sessions.key.seal(&own, whole.id, whole.server);
     let id = id
         .and_then(|id| HeaderValue::try_from(id).ok())
         .ok_or(Refusal::Busy)?;
-    gate.sessions.merged.insert(ClientSession::new(
+    gateway.sessions.merged.insert(ClientSession::new(
         whole.id,
         own,
         greeting.finish(),
-        gate.clock.moment(),
+        gateway.clock.moment(),
     ));
     let members = format!(
         r#""protocolVersion":"{version}","serverInfo":{},{described}"#,
@@ -179,7 +179,7 @@ async fn instructions(client: &AggregateClient, parts: &[GrantPart]) -> String {
         let Some(policy) = client.policy(part).await else {
             continue;
         };
-        let filtered = policy.describing_response(&list.greeting);
+        let filtered = policy.filter_unrecorded_response(&list.greeting);
         let greeting = filtered
             .as_deref()
             .or_else(|| str::from_utf8(&list.greeting).ok());

@@ -59,7 +59,7 @@ impl MergedList {
     /// Whether a server offers this kind of list. `None` if the server has not responded yet.
     pub(super) fn is_offered(self, client: &AggregateClient, part: &GrantPart) -> Option<bool> {
         let (list, _) = client
-            .gate
+            .gateway
             .sessions
             .catalog
             .known(&tool_lists::key(client, part))
@@ -99,10 +99,10 @@ pub(super) async fn merged(
     let (mut all, mut bytes) = (Vec::new(), 0);
     for (part, entries) in parts.iter().zip(&lists) {
         let size: usize = entries.iter().flatten().map(|(_, json)| json.len()).sum();
-        if entries.is_none() || bytes + size > client.gate.limits.reply_bytes {
+        if entries.is_none() || bytes + size > client.gateway.limits.reply_bytes {
             let reason = entries.as_ref().map_or("list_failed", |_| "too_large");
             client
-                .gate
+                .gateway
                 .sessions
                 .catalog
                 .count_left_out(part.grant.server, reason);
@@ -138,7 +138,7 @@ pub(super) async fn names(
 ) -> Vec<Arc<[String]>> {
     let known = |part: &GrantPart| {
         client
-            .gate
+            .gateway
             .sessions
             .catalog
             .names(part.grant.id, list.method)
@@ -161,9 +161,9 @@ async fn fetch_all(
     list: MergedList,
     parts: &[GrantPart],
 ) -> Vec<Option<ListEntries>> {
-    let (gate, now) = (&client.gate, client.gate.clock.moment());
+    let (gateway, now) = (&client.gateway, client.gateway.clock.moment());
     let each = parts.iter().map(|part| async move {
-        let (catalog, key) = (&gate.sessions.catalog, (part.grant.id, list.method));
+        let (catalog, key) = (&gateway.sessions.catalog, (part.grant.id, list.method));
         if list.is_offered(client, part) == Some(false) {
             return Some(Vec::new());
         }
@@ -176,23 +176,23 @@ async fn fetch_all(
             return None;
         }
         // Spawned, so that the call runs to its outcome even if the wait times out.
-        let (place, own, part) = (gate.take_place().ok()?, client.clone(), part.clone());
+        let (place, own, part) = (gateway.take_call_slot().ok()?, client.clone(), part.clone());
         let fetched = async move {
             let entries = Box::pin(fetch(&own, list, &part)).await;
             let names = entries
                 .as_ref()
                 .map(|all| all.iter().map(|(key, _)| key.clone()).collect());
-            own.gate
+            own.gateway
                 .sessions
                 .catalog
-                .put_names(key, names, own.gate.clock.moment());
+                .put_names(key, names, own.gateway.clock.moment());
             drop(place);
             entries
         };
-        let fetched = gate.tasks.spawn_on(fetched, &gate.places.elsewhere);
+        let fetched = gateway.tasks.spawn_on(fetched, &gateway.places.elsewhere);
         let fetched = tokio::time::timeout(FIRST_LIST_WAIT, fetched).await;
         fetched
-            .inspect_err(|_| catalog.put_names(key, None, gate.clock.moment()))
+            .inspect_err(|_| catalog.put_names(key, None, gateway.clock.moment()))
             .ok()?
             .ok()?
     });
@@ -214,8 +214,8 @@ async fn fetch(
         {
             return Some(entries);
         }
-        let result =
-            edit::field(text, &["result"]).filter(|_| bytes <= client.gate.limits.reply_bytes)?;
+        let result = edit::field(text, &["result"])
+            .filter(|_| bytes <= client.gateway.limits.reply_bytes)?;
         let page = edit::elements(edit::field(result, &[list.array])?)?.into_iter();
         entries.extend(
             page.filter_map(|json| Some((edit::string(json, &[list.key])?, json.to_owned()))),

@@ -10,7 +10,7 @@ use super::client::{AggregateClient, Rewritten};
 use super::relay::unprefixed;
 use super::servers;
 use crate::answer::refusal::Refusal;
-use crate::answer::reply::Answer;
+use crate::answer::reply::ResponseSender;
 use crate::sessions::merged::ServerSession;
 use crate::sessions::pending::RequestKey;
 
@@ -19,7 +19,7 @@ const ROOTS_CHANGED: &str = "notifications/roots/list_changed";
 pub(super) async fn route(
     client: &AggregateClient,
     message: &Message,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
     let text = message.json().text();
     let mut edits = JsonEdits::of(text);
@@ -63,6 +63,6 @@ fn has_call(client: &AggregateClient, server: &Arc<ServerSession>, message: &Mes
         .zip(message.cancelled())
         .is_some_and(|(session, id)| {
             let key = RequestKey::new(server.part.grant.id, session, id.meaning());
-            client.gate.sessions.called_off.find(&key).is_some()
+            client.gateway.sessions.called_off.find(&key).is_some()
         })
 }

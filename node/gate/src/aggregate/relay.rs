@@ -18,8 +18,8 @@ use tollbook_state::command::ServerId;
 use tollbook_upstream::headers::{EVENTS, is_event_stream};
 
 use super::client::AggregateClient;
-use crate::answer::reply::{AnswerFilter, Reply};
-use crate::gate::Gate;
+use crate::answer::reply::{AggregateResponseFilter, Reply};
+use crate::gateway::Gateway;
 use crate::grants::{self, Grant, GrantPart};
 use crate::sessions::merged::{ClientSession, MergedStream, ServerSession};
 use crate::sessions::pending::RequestKey;
@@ -32,7 +32,7 @@ pub(super) const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged"
 /// The response filter that rewrites one server's messages for the aggregate endpoint.
 #[derive(Debug)]
 pub(super) struct PartRelay {
-    gate: Arc<Gate>,
+    gateway: Arc<Gateway>,
     whole: Grant,
     prefix: SmolStr,
     server: ServerId,
@@ -77,7 +77,7 @@ pub(super) fn unprefixed(text: &str) -> Option<(&str, &str)> {
 impl PartRelay {
     pub(super) fn new(client: &AggregateClient, part: &GrantPart) -> Self {
         Self {
-            gate: Arc::clone(&client.gate),
+            gateway: Arc::clone(&client.gateway),
             whole: client.whole.clone(),
             prefix: part.prefix.clone(),
             server: part.grant.server,
@@ -106,8 +106,9 @@ impl PartRelay {
             Some(Ok(text)) => Some(self.message(text)?).filter(|edits| !edits.is_empty()),
             Some(Err(_)) | None => None,
         };
-        let edited =
-            edited.map(|edits| sse::one_reading(sse::with_data(event, edits.finish().as_bytes())));
+        let edited = edited.map(|edits| {
+            sse::escape_extra_line_breaks(sse::with_data(event, edits.finish().as_bytes()))
+        });
         let raw = edited.unwrap_or_else(|| event.raw.clone());
         if event.id.is_none() && self.merged.is_none() {
             return Some(raw);
@@ -132,7 +133,7 @@ impl PartRelay {
                 let own = prefixed(&self.prefix, id);
                 edits.set(id, quoted(&own));
                 let key = RequestKey::new(self.whole.id, &session.own, format!("\"{own}"));
-                self.gate.sessions.asked.put(key, ());
+                self.gateway.sessions.asked.put(key, ());
                 let token = |json: &str| quoted(&prefixed(&self.prefix, json));
                 edits.change(&["params", "_meta", "progressToken"], token);
                 if method == "elicitation/create" {
@@ -185,7 +186,7 @@ impl PartRelay {
     /// announces the change instead, at a rate that no server can raise.
     fn passes_change(&self, notice: &'static str) -> bool {
         if notice == TOOLS_CHANGED {
-            self.gate.sessions.catalog.outdate(self.server);
+            self.gateway.sessions.catalog.outdate(self.server);
         }
         let listener = || self.sessions.as_ref()?.0.state.lock().listener.clone();
         let stream = self.merged.clone().or_else(listener);
@@ -249,7 +250,7 @@ impl PartRelay {
         }
         let is_gone = matches!(reply.status.as_u16(), 401 | 404)
             && matches!(
-                grants::part(&self.gate.replica, &self.whole, &self.prefix),
+                grants::part(&self.gateway.replica, &self.whole, &self.prefix),
                 Ok(None)
             );
         is_gone.then_some("this server was removed from the grant")
@@ -263,7 +264,7 @@ impl PartRelay {
     }
 }
 
-impl AnswerFilter for PartRelay {
+impl AggregateResponseFilter for PartRelay {
     fn events(&self, raw: &[u8]) -> Bytes {
         let events = Splitter::new(usize::MAX).push(raw).unwrap_or_default();
         let edited = events.iter().filter_map(|event| self.event(event));

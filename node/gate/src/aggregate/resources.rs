@@ -156,13 +156,13 @@ pub(super) async fn owner_of_task(
     parts: &[GrantPart],
     task: &str,
 ) -> Result<GrantPart, Refusal> {
-    let (replica, task) = (&client.gate.replica, handle(task));
+    let (replica, task) = (&client.gateway.replica, handle(task));
     let find = || {
         replica.read(|state| {
             only(
                 parts
                     .iter()
-                    .filter(|it| state.was_handed(&it.grant.id, &task)),
+                    .filter(|it| state.owns_handle(&it.grant.id, &task)),
             )
             .cloned()
         })

@@ -118,10 +118,10 @@ pub(super) async fn find(
     let limit = argument("limit").and_then(|it| it.raw().trim_matches('"').parse().ok());
     let limit = limit.map_or(LIMIT_DEFAULT, |limit: usize| limit.clamp(1, LIMIT_MAX));
     let parts = client.check_active()?;
-    client.gate.health.check_writable()?;
+    client.gateway.health.check_writable()?;
     let known = tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
     let (views, left_out) = tool_lists::views(client, parts, known).await?;
-    let turn = client.gate.places.lists.acquire().await;
+    let turn = client.gateway.places.lists.acquire().await;
     let ranked = tokio::task::spawn_blocking(move || (ranking(&views, &query), views)).await;
     let (ranking, views) = ranked.map_err(|_panicked| Refusal::ListUnreadable)?;
     drop(turn);
@@ -148,7 +148,7 @@ pub(super) async fn find(
         .collect();
     let unavailable = left_out.iter().map(|(part, reason)| {
         client
-            .gate
+            .gateway
             .sessions
             .catalog
             .count_left_out(part.grant.server, reason);

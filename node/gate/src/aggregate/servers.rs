@@ -21,10 +21,10 @@ use tollbook_upstream::headers::{EVENTS, LAST_EVENT_ID, PROTOCOL_VERSION, is_eve
 use super::client::{AggregateClient, Rewritten};
 use super::relay::{BridgedRequest, PartRelay};
 use crate::answer::refusal::Refusal;
-use crate::answer::reply::{Answer, AnswerFilter as _, JSON, Reply};
+use crate::answer::reply::{AggregateResponseFilter as _, JSON, Reply, ResponseSender};
 use crate::call::Call;
 use crate::forward;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::{self, Grant, GrantPart};
 use crate::inbound::SESSION_ID;
 use crate::read::{self, RequestFacts};
@@ -98,7 +98,7 @@ pub(super) async fn send_on(
     client: &AggregateClient,
     part: GrantPart,
     (body, name): (String, Option<&str>),
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
     let (call, relay) = prepare(client, &part, body, named(client, name)).await?;
     answer.filter = Some(Box::new(relay));
@@ -125,13 +125,13 @@ pub(super) async fn prepare(
     let (mut relay, mut era) = (PartRelay::new(client, part), client.era());
     let mut session = client.session.clone();
     if era == Era::Modern && !speaks_modern(client, part).await {
-        (body, relay.bridged) = for_older_server(&client.gate, body)?;
+        (body, relay.bridged) = for_older_server(&client.gateway, body)?;
         (session, era) = (Some(shared_session(client, part)), Era::Legacy);
         set_version(&mut headers, None);
     }
     let (mut upstream, mut unsendable) = (None, None);
     if let Some(session) = session {
-        let server = session.server(part, client.gate.clock.moment());
+        let server = session.server(part, client.gateway.clock.moment());
         if !server.opened.initialized() {
             unsendable = Box::pin(open(client, part, &session, &server)).await.err();
         }
@@ -142,7 +142,7 @@ pub(super) async fn prepare(
         relay.sessions = Some((session, server));
     }
     let facts = client.facts(&headers, era);
-    let mut call = read::rewritten(&client.gate, &part.grant, facts, (body, upstream)).await?;
+    let mut call = read::rewritten(&client.gateway, &part.grant, facts, (body, upstream)).await?;
     (call.takes_requests, call.unsendable) = (relay.bridged.is_none(), unsendable.map(Box::new));
     Ok((call, relay))
 }
@@ -165,8 +165,8 @@ pub(super) async fn ask(
         own_headers(client, method),
     );
     let (call, relay) = prepare(client, part, body, Cow::Owned(headers)).await?;
-    let (mut answer, _pending) = Answer::pair();
-    let reply = (client.steps)(&client.gate, &part.grant, call, &mut answer).await;
+    let (mut answer, _pending) = ResponseSender::pair();
+    let reply = (client.steps)(&client.gateway, &part.grant, call, &mut answer).await;
     Ok(relay.end(reply, false))
 }
 
@@ -177,7 +177,7 @@ async fn pass(
     (method, body): (&'static str, String),
     opened: Option<&OpenedSession>,
 ) -> Result<Reply, Refusal> {
-    let (gate, mut headers) = (&client.gate, Cow::Owned(own_headers(client, method)));
+    let (gateway, mut headers) = (&client.gateway, Cow::Owned(own_headers(client, method)));
     let era = if method == "server/discover" {
         Era::Modern
     } else {
@@ -187,10 +187,13 @@ async fn pass(
         set_version(&mut headers, opened.and_then(|it| it.version.as_ref()));
     }
     let message = (body, opened.and_then(|it| it.session.clone()));
-    let call = read::rewritten(gate, grant, client.facts(&headers, era), message).await?;
-    gate.health.check_quorum()?;
-    let (grant, (mut answer, _pending)) = (grants::refresh(&gate.replica, grant)?, Answer::pair());
-    Box::pin(forward::pass(gate, &grant, call, &mut answer)).await
+    let call = read::rewritten(gateway, grant, client.facts(&headers, era), message).await?;
+    gateway.health.check_quorum()?;
+    let (grant, (mut answer, _pending)) = (
+        grants::refresh(&gateway.replica, grant)?,
+        ResponseSender::pair(),
+    );
+    Box::pin(forward::pass(gateway, &grant, call, &mut answer)).await
 }
 
 /// Sends an unrecorded message to every open server of the client's session that `wants` selects.
@@ -251,7 +254,7 @@ async fn initialize(
         .get(SESSION_ID)
         .and_then(|id| id.to_str().ok());
     let opened = OpenedSession {
-        session: sealed.and_then(|id| client.gate.sessions.key.open(id, grant.id, grant.server)),
+        session: sealed.and_then(|id| client.gateway.sessions.key.open(id, grant.id, grant.server)),
         version: Version::of(&version).map(|known| HeaderValue::from_static(known.name())),
         has_logging: edit::field(text, &["result", "capabilities", "logging"]).is_some(),
     };
@@ -267,7 +270,7 @@ async fn initialize(
 
 /// Whether to call the server in the modern era. True if it is unreachable: the call reports that.
 pub(super) async fn speaks_modern(client: &AggregateClient, part: &GrantPart) -> bool {
-    let (catalog, grant) = (&client.gate.sessions.catalog, &part.grant);
+    let (catalog, grant) = (&client.gateway.sessions.catalog, &part.grant);
     let era = match catalog.era(grant.server, grant.server_revision) {
         Some(era) => Some(era),
         None => Box::pin(find_era(client, part)).await.inspect(|era| {
@@ -275,7 +278,7 @@ pub(super) async fn speaks_modern(client: &AggregateClient, part: &GrantPart) ->
                 grant.server,
                 grant.server_revision,
                 *era,
-                client.gate.clock.moment(),
+                client.gateway.clock.moment(),
             );
         }),
     };
@@ -293,7 +296,7 @@ async fn find_era(client: &AggregateClient, part: &GrantPart) -> Option<Era> {
         return Some(Era::Modern);
     }
     let session = shared_session(client, part);
-    let server = session.server(part, client.gate.clock.moment());
+    let server = session.server(part, client.gateway.clock.moment());
     open(client, part, &session, &server)
         .await
         .ok()
@@ -303,7 +306,10 @@ async fn find_era(client: &AggregateClient, part: &GrantPart) -> Option<Era> {
 /// The session with older servers. A grant's clients share it unless they pass different headers.
 fn shared_session(client: &AggregateClient, part: &GrantPart) -> Arc<ClientSession> {
     let id = format!("shared-{}", hex(&client.passed_hash(part)));
-    let (all, now) = (&client.gate.sessions.merged, client.gate.clock.moment());
+    let (all, now) = (
+        &client.gateway.sessions.merged,
+        client.gateway.clock.moment(),
+    );
     all.find(client.whole.id, &id, now).unwrap_or_else(|| {
         let protocol = SHARED_VERSION.name().to_owned();
         let greeting =
@@ -325,11 +331,11 @@ fn shared_session(client: &AggregateClient, part: &GrantPart) -> Arc<ClientSessi
 /// Translates a 2026-07-28 request for an older server's shared session: removes the version from
 /// `_meta`, and assigns a unique ID and progress token.
 fn for_older_server(
-    gate: &Gate,
+    gateway: &Gateway,
     body: String,
 ) -> Result<(String, Option<BridgedRequest>), Refusal> {
     let read = |body: String| {
-        let message = gate
+        let message = gateway
             .readers
             .with_reader(|reader| reader.read(body.into_bytes()));
         message.map_err(|refused| Refusal::Malformed(refused.malformed))
@@ -376,7 +382,7 @@ pub(super) fn get(
     all.extend(last_event.map(|id| (LAST_EVENT_ID, id)));
     let (facts, session) = (client.facts(all, Era::Legacy), opened.session.clone());
     read::bodiless(
-        &client.gate,
+        &client.gateway,
         &server.part.grant,
         facts,
         (&Method::GET, session),
@@ -393,7 +399,7 @@ pub(super) async fn listen(
     let Some(merged) = session.state.lock().listener.clone() else {
         return;
     };
-    let clock = client.gate.clock;
+    let clock = client.gateway.clock;
     {
         let mut stream = server.stream.lock();
         match *stream {
@@ -427,17 +433,17 @@ pub(super) async fn join(
     merged: MergedStream,
     ended: impl FnOnce(bool) + Send + 'static,
 ) -> bool {
-    let (gate, grant, steps) = (Arc::clone(&client.gate), grant.clone(), client.steps);
-    let Ok(place) = gate.take_place() else {
+    let (gateway, grant, steps) = (Arc::clone(&client.gateway), grant.clone(), client.steps);
+    let Ok(place) = gateway.take_call_slot() else {
         ended(true);
         return false;
     };
     let ((mut answer, pending), (opened, has_opened)) =
-        (Answer::pair(), tokio::sync::oneshot::channel());
+        (ResponseSender::pair(), tokio::sync::oneshot::channel());
     relay.merged = Some(merged.clone());
     answer.filter = Some(Box::new(relay));
     let served = async move {
-        let reply = steps(&gate, &grant, call, &mut answer).await;
+        let reply = steps(&gateway, &grant, call, &mut answer).await;
         answer.finish(reply).await;
     };
     let passed = async move {
@@ -467,31 +473,31 @@ pub(super) async fn join(
         drop(place);
     };
     client
-        .gate
+        .gateway
         .tasks
-        .spawn_on(both, &client.gate.places.elsewhere);
+        .spawn_on(both, &client.gateway.places.elsewhere);
     has_opened.await.is_ok()
 }
 
 /// Ends the server sessions whose client has gone. Nothing is sent for a revoked grant.
-pub(super) async fn end_all(gate: &Arc<Gate>) {
+pub(super) async fn end_all(gateway: &Arc<Gateway>) {
     let end = |server: Arc<ServerSession>| async move {
         let (headers, session) = (HeaderMap::new(), server.opened.get()?.session.clone());
-        let grant = grants::refresh(&gate.replica, &server.part.grant).ok()?;
+        let grant = grants::refresh(&gateway.replica, &server.part.grant).ok()?;
         let facts = RequestFacts {
             headers: &headers,
             era: Era::Legacy,
             from: None,
-            received: gate.clock.moment(),
+            received: gateway.clock.moment(),
         };
-        let call = read::bodiless(gate, &grant, facts, (&Method::DELETE, session)).ok()?;
-        let (mut answer, _pending) = Answer::pair();
-        let ended = Box::pin(forward::pass(gate, &grant, call, &mut answer));
-        tokio::time::timeout(gate.deadlines().admit, ended)
+        let call = read::bodiless(gateway, &grant, facts, (&Method::DELETE, session)).ok()?;
+        let (mut answer, _pending) = ResponseSender::pair();
+        let ended = Box::pin(forward::pass(gateway, &grant, call, &mut answer));
+        tokio::time::timeout(gateway.deadlines().admit, ended)
             .await
             .ok()
     };
-    let ended: Vec<_> = gate
+    let ended: Vec<_> = gateway
         .sessions
         .merged
         .take_ending()

@@ -23,7 +23,7 @@ use super::client::{AggregateClient, Rewritten};
 use super::relay::{ACKNOWLEDGED, PROMPTS_CHANGED, PartRelay, RESOURCES_CHANGED, TOOLS_CHANGED};
 use super::{resources, servers, tool_lists};
 use crate::answer::refusal::Refusal;
-use crate::answer::reply::{Answer, Reply};
+use crate::answer::reply::{Reply, ResponseSender};
 use crate::grants::{self, GrantPart};
 use crate::sessions::merged::MergedStream;
 
@@ -57,7 +57,7 @@ fn new_stream() -> (MergedStream, mpsc::Receiver<Bytes>) {
     )
 }
 
-fn begin(answer: &mut Answer) {
+fn begin(answer: &mut ResponseSender) {
     let head = Reply::empty(StatusCode::OK).with(CONTENT_TYPE, EVENTS);
     answer.begin(head.with(CACHE_CONTROL, HeaderValue::from_static("no-cache")));
 }
@@ -65,7 +65,7 @@ fn begin(answer: &mut Answer) {
 /// Handles a GET: resumes a call's stream, or opens the session's stream, replacing an older one.
 pub(super) async fn get(
     client: &AggregateClient,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
     let session = client.session.as_ref().ok_or(Refusal::NO_STREAM)?;
     let last = client
@@ -107,13 +107,13 @@ pub(super) async fn get(
 pub(super) async fn listen(
     client: &AggregateClient,
     message: &Message,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
     let (parts, (stream, events)) = (client.check_active()?, new_stream());
     let _ends = stream.ended.clone().drop_guard();
     let wanted = LISTS
         .into_iter()
-        .filter(|(key, _)| message.is_to_hear_of(key));
+        .filter(|(key, _)| message.subscribes_to(key));
     let mut honoured: Map<String, Value> = wanted
         .clone()
         .map(|(key, _)| (key.into(), true.into()))
@@ -259,7 +259,7 @@ fn notice(client: &AggregateClient, method: &str, members: &str) -> Bytes {
         r#"{{"jsonrpc":"2.0","method":"{method}"{}}}"#,
         params.unwrap_or_default()
     );
-    sse::one_reading(sse::frame(message.as_bytes())).into()
+    sse::escape_extra_line_breaks(sse::frame(message.as_bytes())).into()
 }
 
 /// Runs until the client, its grant, its session or the node is gone.
@@ -267,11 +267,11 @@ async fn follow(
     client: &AggregateClient,
     (stream, mut events): (&MergedStream, mpsc::Receiver<Bytes>),
     wanted: &[&str],
-    answer: &Answer,
+    answer: &ResponseSender,
 ) {
-    let (gate, _ends) = (&client.gate, stream.ended.clone().drop_guard());
+    let (gateway, _ends) = (&client.gateway, stream.ended.clone().drop_guard());
     let pass = async |bytes| {
-        tokio::time::timeout(gate.deadlines().body, answer.chunk(bytes)).await == Ok(true)
+        tokio::time::timeout(gateway.deadlines().body, answer.chunk(bytes)).await == Ok(true)
     };
     let relayed = async {
         while let Some(bytes) = events.recv().await
@@ -279,13 +279,13 @@ async fn follow(
         {}
     };
     let announced = async {
-        let (mut watch, mut quiet_until) = (ListWatch::default(), gate.clock.moment());
+        let (mut watch, mut quiet_until) = (ListWatch::default(), gateway.clock.moment());
         while Box::pin(watch.check(client, stream)).await.is_some() {
-            if quiet_until <= gate.clock.moment() {
+            if quiet_until <= gateway.clock.moment() {
                 let changed = std::mem::take(&mut *stream.changed.lock());
                 for method in changed.into_iter().filter(|it| wanted.contains(it)) {
                     pass(notice(client, method, "")).await;
-                    quiet_until = gate.clock.moment().after(ANNOUNCE_EVERY);
+                    quiet_until = gateway.clock.moment().after(ANNOUNCE_EVERY);
                 }
             }
             tokio::time::sleep(CHECK_EVERY).await;
@@ -296,7 +296,7 @@ async fn follow(
         () = announced => {}
         () = answer.gone() => {}
         () = stream.ended.cancelled() => {}
-        () = gate.health.stopping.cancelled() => {}
+        () = gateway.health.stopping.cancelled() => {}
     }
 }
 
@@ -311,16 +311,16 @@ struct ListWatch {
 impl ListWatch {
     /// Marks the lists that have changed. Returns `None` if the stream must end.
     async fn check(&mut self, client: &AggregateClient, stream: &MergedStream) -> Option<()> {
-        let gate = &client.gate;
-        let parts = grants::parts(&gate.replica, &client.whole).ok()?;
+        let gateway = &client.gateway;
+        let parts = grants::parts(&gateway.replica, &client.whole).ok()?;
         // A client that only listens never refreshes its token, so check its account here.
         if let Some((under, until)) = client.whole.sign_in()
-            && until <= gate.replica.now()
-            && !gate.servers.broker.confirm(under.id).await
+            && until <= gateway.replica.now()
+            && !gateway.servers.broker.confirm(under.id).await
         {
             return None;
         }
-        let servers = tool_lists::digest(gate, &parts, &[]);
+        let servers = tool_lists::digest(gateway, &parts, &[]);
         if self
             .servers
             .replace(servers)
@@ -338,8 +338,9 @@ impl ListWatch {
         self.checks += 1;
         if !client.is_searching && self.checks % LISTS_CHECKED_EVERY == 1 {
             let known =
-                tool_lists::refresh(client, &parts, gate.deadlines().tools, Duration::ZERO).await;
-            let tools = tool_lists::digest(gate, &parts, &known);
+                tool_lists::refresh(client, &parts, gateway.deadlines().tools, Duration::ZERO)
+                    .await;
+            let tools = tool_lists::digest(gateway, &parts, &known);
             let told = match &client.session {
                 Some(session) => session
                     .state

@@ -15,14 +15,14 @@ use tollbook_state::{State, ToolState};
 
 use super::client::AggregateClient;
 use crate::answer::refusal::Refusal;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::{self, GrantPart};
 use crate::inventory;
 use crate::record::ledger::Listed;
 use crate::sessions::catalog::{
     CatalogKey, CatalogTool, KnownList, ListFailure, ServerList, ToolText,
 };
-use crate::tool_poll::{self, SurveyTerms, SurveyedList};
+use crate::tool_poll::{self, PolledToolList, ToolPollOptions};
 
 /// What a node knows of one server's tools.
 #[derive(Debug)]
@@ -34,13 +34,13 @@ pub struct ListStatus {
 }
 
 /// The status of the list from which a grant's part is served.
-pub fn list_status(gate: &Gate, state: &State, part: &tollbook_state::Grant) -> ListStatus {
+pub fn list_status(gateway: &Gateway, state: &State, part: &tollbook_state::Grant) -> ListStatus {
     let revision = state.server(&part.server).map_or(0, |it| it.revision);
-    let known = gate
+    let known = gateway
         .sessions
         .catalog
         .known_to(part.server, revision, part.id);
-    let age = |at| gate.clock.moment().left(at);
+    let age = |at| gateway.clock.moment().left(at);
     ListStatus {
         list: known.list.map(|(list, at)| (list.tools.len(), age(at))),
         failure: known.failure.map(|failure| failure.cause),
@@ -52,7 +52,7 @@ pub(super) fn key(client: &AggregateClient, part: &GrantPart) -> CatalogKey {
     let grant = &part.grant;
     let is_personal = !grant.upstream.passed().is_empty()
         || client
-            .gate
+            .gateway
             .replica
             .read(|state| inventory::is_personal(state, grant.server));
     let caller = is_personal.then(|| (grant.id, client.passed_hash(part)));
@@ -71,7 +71,7 @@ pub(super) async fn refresh(
     age_max: Duration,
     wait_max: Duration,
 ) -> Vec<KnownList> {
-    let (gate, now) = (&client.gate, client.gate.clock.moment());
+    let (gateway, now) = (&client.gateway, client.gateway.clock.moment());
     let keys: Vec<CatalogKey> = parts.iter().map(|part| key(client, part)).collect();
     let mut waits = Vec::new();
     // A server without a policy shows no tools, so it is not queried.
@@ -80,32 +80,34 @@ pub(super) async fn refresh(
         .zip(&keys)
         .filter(|(part, _)| part.grant.policy.is_some())
     {
-        let plan = gate.sessions.catalog.plan(*key, age_max, now);
+        let plan = gateway.sessions.catalog.plan(*key, age_max, now);
         waits.extend(plan.wait);
         if plan.fetches {
-            let own = gate.replica.read(|state| grants::own(state, key.server));
+            let own = gateway.replica.read(|state| grants::own(state, key.server));
             let own = own.filter(|_| key.caller.is_none());
-            let terms = SurveyTerms {
+            let terms = ToolPollOptions {
                 is_own: own.is_some(),
                 grant: own.unwrap_or_else(|| part.grant.clone()),
                 passed: client.passed(part),
                 wants_greeting: true,
             };
-            gate.tasks
-                .spawn_on(fetch(Arc::clone(gate), *key, terms), &gate.places.elsewhere);
+            gateway.tasks.spawn_on(
+                fetch(Arc::clone(gateway), *key, terms),
+                &gateway.places.elsewhere,
+            );
         }
     }
     for (ended, until) in waits {
-        let left = until.min(now.after(wait_max)).left(gate.clock.moment());
+        let left = until.min(now.after(wait_max)).left(gateway.clock.moment());
         drop(tokio::time::timeout(left, ended.cancelled()).await);
     }
     keys.iter()
-        .map(|key| gate.sessions.catalog.known(key))
+        .map(|key| gateway.sessions.catalog.known(key))
         .collect()
 }
 
-async fn fetch(gate: Arc<Gate>, key: CatalogKey, terms: SurveyTerms) {
-    let result = match Box::pin(tool_poll::fetch(&gate, terms)).await {
+async fn fetch(gateway: Arc<Gateway>, key: CatalogKey, terms: ToolPollOptions) {
+    let result = match Box::pin(tool_poll::fetch(&gateway, terms)).await {
         Ok(surveyed) if surveyed.is_whole => Ok(stored(surveyed)),
         Ok(_) => Err(ListFailure {
             label: "too_large",
@@ -116,12 +118,13 @@ async fn fetch(gate: Arc<Gate>, key: CatalogKey, terms: SurveyTerms) {
             cause: failure.cause,
         }),
     };
-    gate.sessions
+    gateway
+        .sessions
         .catalog
-        .finish(key, result, gate.clock.moment());
+        .finish(key, result, gateway.clock.moment());
 }
 
-fn stored(surveyed: SurveyedList) -> ServerList {
+fn stored(surveyed: PolledToolList) -> ServerList {
     let tools = surveyed.tools.into_iter().map(|tool| CatalogTool {
         pin: (tool.hash, tool.shape),
         text: ToolText::new(tool.definition.text().to_owned()),
@@ -182,8 +185,8 @@ pub(super) async fn views(
 ) -> Result<(Vec<ServerView>, Vec<(GrantPart, &'static str)>), Refusal> {
     let (mut lists, mut left_out) = (Vec::new(), Vec::new());
     for (part, known) in parts.into_iter().zip(known) {
-        let in_force = client.gate.policies.in_force(&part.grant).await;
-        match (in_force, known.list) {
+        let active_policy = client.gateway.policies.active_policy(&part.grant).await;
+        match (active_policy, known.list) {
             (Ok(None), _) => {}
             (Err(_), _) => left_out.push((part, "policy")),
             (_, None) => left_out.push((part, known.failure.map_or("slow", |it| it.label))),
@@ -194,8 +197,8 @@ pub(super) async fn views(
         }
     }
     let (turn, replica) = (
-        client.gate.places.lists.acquire().await,
-        client.gate.replica.clone(),
+        client.gateway.places.lists.acquire().await,
+        client.gateway.replica.clone(),
     );
     let views = tokio::task::spawn_blocking(move || {
         let views = lists.into_iter().map(|(part, policy, list)| {
@@ -272,7 +275,7 @@ pub(super) async fn record<'v>(
     client: &AggregateClient,
     views: Vec<&'v ServerView>,
 ) -> Result<Vec<&'v ServerView>, Refusal> {
-    let ledger = &client.gate.ledger;
+    let ledger = &client.gateway.ledger;
     let records = views
         .iter()
         .map(|view| ledger.record_list(&view.part.grant, &view.listed));
@@ -284,7 +287,7 @@ pub(super) async fn record<'v>(
             Ok(()) => recorded.push(view),
             Err(Refusal::Stale | Refusal::Unauthenticated(_)) => {
                 client
-                    .gate
+                    .gateway
                     .sessions
                     .catalog
                     .count_left_out(view.part.grant.server, "stale");
@@ -297,9 +300,9 @@ pub(super) async fn record<'v>(
 
 /// A digest of the grant's servers and policies. With `known`, it also covers everything else that
 /// determines the grant's tools.
-pub(super) fn digest(gate: &Gate, parts: &[GrantPart], known: &[KnownList]) -> u64 {
+pub(super) fn digest(gateway: &Gateway, parts: &[GrantPart], known: &[KnownList]) -> u64 {
     let mut hasher = DefaultHasher::new();
-    gate.replica.read(|state| {
+    gateway.replica.read(|state| {
         for part in parts {
             let policy = part
                 .grant

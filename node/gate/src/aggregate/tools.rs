@@ -16,7 +16,7 @@ use super::client::{AggregateClient, Rewritten, invalid};
 use super::search::{self, CALL, FIND};
 use super::{servers, tool_lists};
 use crate::answer::refusal::Refusal;
-use crate::answer::reply::{Answer, Reply};
+use crate::answer::reply::{Reply, ResponseSender};
 use crate::forward;
 use crate::grants::GrantPart;
 use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR, ServerList};
@@ -28,7 +28,7 @@ const ANY_AGE: Duration = Duration::from_hours(24);
 
 /// The merged list, or the two tools of the search endpoint.
 pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<Reply, Refusal> {
-    let (gate, parts) = (&client.gate, client.check_active()?);
+    let (gateway, parts) = (&client.gateway, client.check_active()?);
     if message
         .params()
         .and_then(|it| it.get("cursor"))
@@ -44,9 +44,9 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
             Some(0),
         ));
     }
-    gate.health.check_writable()?;
+    gateway.health.check_writable()?;
     let known = tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
-    let digest = tool_lists::digest(gate, &parts, &known);
+    let digest = tool_lists::digest(gateway, &parts, &known);
     let (mut views, mut left_out) = tool_lists::views(client, parts, known).await?;
     // If the response would be too large, leave out the largest lists.
     let bytes = |view: &tool_lists::ServerView| -> usize {
@@ -59,7 +59,7 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
     let mut total = 0;
     let too_large = views.extract_if(.., |view| {
         total += bytes(view);
-        total > gate.limits.reply_bytes
+        total > gateway.limits.reply_bytes
     });
     left_out.extend(too_large.map(|view| (view.part, "too_large")));
     let recorded = tool_lists::record(client, views.iter().collect()).await?;
@@ -69,7 +69,8 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
         .map(|tool| (tool.name.clone(), search::renamed(tool)))
         .collect();
     for (part, reason) in &left_out {
-        gate.sessions
+        gateway
+            .sessions
             .catalog
             .count_left_out(part.grant.server, reason);
         tools.extend((*reason == "no_token").then(|| connect_tool(part)));
@@ -103,7 +104,7 @@ fn connect_tool(part: &GrantPart) -> (String, String) {
 pub(super) async fn call(
     client: &AggregateClient,
     message: &Message,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
     let call = message.tool_call().ok_or(Refusal::NotRun)?;
     let wrapped = match &*call.name {
@@ -114,7 +115,7 @@ pub(super) async fn call(
         }
         CALL if client.is_searching => {
             let read = |parser: &mut _| WrappedCall::read(parser, call.arguments);
-            Some(client.gate.readers.with_parser(read).map_err(invalid)?)
+            Some(client.gateway.readers.with_parser(read).map_err(invalid)?)
         }
         _ => None,
     };
@@ -205,7 +206,7 @@ async fn mirror_arguments(
         .then(|| ToolDefinition::read(text.clone()))??;
     let arguments = Cow::as_ref(call.arguments.as_ref()?).as_bytes().to_vec();
     let arguments = client
-        .gate
+        .gateway
         .readers
         .with_parser(|parser| parser.parse(arguments))
         .ok()?;
@@ -221,7 +222,8 @@ async fn mirror_arguments(
 /// Handles the placeholder tool. `None` if the server has a tool of that name, or needs no account.
 async fn connect(client: &AggregateClient, part: &GrantPart) -> Option<Reply> {
     let (prefix, era) = (&part.prefix, client.era());
-    if let Err(Refusal::NoToken(why)) = forward::get_credentials(&client.gate, &part.grant).await {
+    if let Err(Refusal::NoToken(why)) = forward::get_credentials(&client.gateway, &part.grant).await
+    {
         return Some(client.own(|id| reply::tool_error(era, id, &format!("{prefix}: {}", why.0))));
     }
     let list = cached(client, part, ANY_AGE).await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use tollbook_audit::hex;
-use tollbook_mcp::sse::{Event, one_reading, with_data};
+use tollbook_mcp::sse::{Event, escape_extra_line_breaks, with_data};
 use tollbook_mcp::with_meta;
 use tollbook_state::command::CallId;
 
@@ -41,7 +41,7 @@ impl Position {
     pub(crate) fn tell_in(&self, mut event: Event) -> Event {
         let told = event.data.as_deref().and_then(|data| self.tell(data));
         if let Some(response) = told {
-            event.raw = one_reading(with_data(&event, &response));
+            event.raw = escape_extra_line_breaks(with_data(&event, &response));
             event.data = Some(response);
         }
         event

@@ -12,7 +12,7 @@ use tollbook_upstream::headers::EVENTS;
 
 use crate::answer::position::Position;
 use crate::answer::reply::Reply;
-use crate::answer::upstream_error::{Ran, Trouble};
+use crate::answer::upstream_error::{ExecutionCertainty, UpstreamFailure};
 use crate::sender::SenderFault;
 
 const NOT_RUN: &str = "not run: another call in the batch was denied";
@@ -109,7 +109,7 @@ pub(crate) enum Refusal {
     /// The token is missing, invalid, expired or revoked.
     Unauthenticated(Unauthenticated),
     /// The call was sent, but the server gave no response that can be forwarded.
-    Unanswered(Trouble),
+    Unanswered(UpstreamFailure),
     /// An HTTP error on behalf of a server that does not speak HTTP. The message was not sent to
     /// it.
     Unheard { status: u16, text: &'static str },
@@ -120,7 +120,7 @@ pub(crate) enum Refusal {
     /// The call may have run, and its outcome is unknown.
     Unsettled,
     /// Like `Unanswered`, for a request that runs nothing and is safe to retry.
-    UpstreamBroken(Trouble),
+    UpstreamBroken(UpstreamFailure),
     /// The upstream was not reached; nothing was sent.
     UpstreamDown,
     /// The upstream server rejected the gateway's own credential or address.
@@ -172,7 +172,7 @@ impl Unauthenticated {
 
 /// The parts of a request that are needed to respond to it, as far as they could be parsed.
 #[derive(Clone, Debug)]
-pub(crate) struct Asker {
+pub(crate) struct RequesterInfo {
     /// The request's JSON-RPC ID. `None` if it could not be parsed.
     pub(crate) id: Option<Id>,
     pub(crate) era: Era,
@@ -180,7 +180,7 @@ pub(crate) struct Asker {
     pub(crate) waits: bool,
 }
 
-impl Asker {
+impl RequesterInfo {
     /// For a request of which nothing could be parsed.
     pub(crate) const UNREAD: Self = Self {
         id: None,
@@ -202,7 +202,7 @@ impl Refusal {
     };
 
     /// The response that the client receives.
-    pub(crate) fn reply(&self, asker: &Asker) -> Reply {
+    pub(crate) fn reply(&self, asker: &RequesterInfo) -> Reply {
         let reply = self.shown(asker);
         let is_told = TOLD_IN_THE_MESSAGE.contains(&reply.status.as_u16());
         match asker.era {
@@ -222,8 +222,8 @@ impl Refusal {
 
     /// Whether the response is a JSON-RPC error that should carry the request's ID, if it can be
     /// parsed.
-    pub(crate) fn names_its_request(&self) -> bool {
-        let status = self.shown(&Asker::UNREAD).status.as_u16();
+    pub(crate) fn needs_request_id(&self) -> bool {
+        let status = self.shown(&RequesterInfo::UNREAD).status.as_u16();
         TOLD_IN_THE_MESSAGE.contains(&status) && *self != Self::LengthTwofold
     }
 
@@ -239,7 +239,7 @@ impl Refusal {
         clippy::too_many_lines,
         reason = "the one table of what a client is shown"
     )]
-    fn shown(&self, asker: &Asker) -> Reply {
+    fn shown(&self, asker: &RequesterInfo) -> Reply {
         let id = asker.id.as_ref();
         let later = |why| reply::unavailable(id, why, RETRY_AFTER_S).into();
         let plain = Reply::empty;
@@ -282,7 +282,7 @@ impl Refusal {
                 id,
                 "its tool list cannot be parsed, so it was not passed on",
             ),
-            Self::Malformed(malformed) => reply::malformed(&tollbook_mcp::RefusedBody {
+            Self::Malformed(malformed) => reply::malformed(&tollbook_mcp::RejectedBody {
                 malformed: *malformed,
                 id: asker.id.clone(),
                 waits: asker.waits,
@@ -457,10 +457,10 @@ fn denied(era: Era, id: &Id, texts: [&str; 2], position: Option<&Position>) -> R
 }
 
 /// The error response for a call that was sent to the server.
-fn unanswered(asker: &Asker, trouble: &Trouble) -> Reply {
+fn unanswered(asker: &RequesterInfo, trouble: &UpstreamFailure) -> Reply {
     let code = match trouble.ran() {
-        Ran::No => reply::UPSTREAM,
-        Ran::Perhaps | Ran::Yes => reply::UNANSWERED,
+        ExecutionCertainty::No => reply::UPSTREAM,
+        ExecutionCertainty::Perhaps | ExecutionCertainty::Yes => reply::UNANSWERED,
     };
     // Without an ID, the client does not read the JSON-RPC error, so use the status.
     let status = if asker.id.is_some() { 200 } else { 504 };
@@ -468,11 +468,11 @@ fn unanswered(asker: &Asker, trouble: &Trouble) -> Reply {
 }
 
 /// Like `unanswered`, for a request that is safe to retry.
-fn broken(asker: &Asker, trouble: &Trouble) -> Reply {
+fn broken(asker: &RequesterInfo, trouble: &UpstreamFailure) -> Reply {
     told(asker, trouble, 502, (reply::UPSTREAM, &trouble.to_string()))
 }
 
-fn told(asker: &Asker, trouble: &Trouble, status: u16, said: (i32, &str)) -> Reply {
+fn told(asker: &RequesterInfo, trouble: &UpstreamFailure, status: u16, said: (i32, &str)) -> Reply {
     let (id, (code, text)) = (asker.id.as_ref(), said);
     let shown = trouble.shown_status().filter(|_| asker.era == Era::Modern);
     let made = reply::error(shown.unwrap_or(status), id, code, text, None);

@@ -81,18 +81,18 @@ impl Reply {
 /// The sending half of a response, held by the call. The client may disconnect at any time, which
 /// does not stop the call. Few responses are streams, so only those get a channel for chunks.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ResponseSender {
     state: AnswerState,
     /// The upstream request, for the call's trace.
     pub(crate) upstream: Option<TracedUpstream>,
     /// Set if the client does not talk to the server's own endpoint.
-    pub(crate) filter: Option<Box<dyn AnswerFilter>>,
+    pub(crate) filter: Option<Box<dyn AggregateResponseFilter>>,
     /// Set if the client has asked for a receipt.
     pub(crate) receipt: Option<Arc<ReceiptDraft>>,
 }
 
 /// Converts the response of a server's own endpoint into one for the aggregate endpoint.
-pub(crate) trait AnswerFilter: std::fmt::Debug + Send + Sync {
+pub(crate) trait AggregateResponseFilter: std::fmt::Debug + Send + Sync {
     /// Filters complete events of a stream.
     fn events(&self, raw: &[u8]) -> Bytes;
     /// Filters the whole response, or the end of a stream that has begun.
@@ -118,7 +118,7 @@ struct ReplyStart {
     chunks: Option<mpsc::Receiver<Bytes>>,
 }
 
-impl Answer {
+impl ResponseSender {
     /// Creates both halves of one response.
     pub(crate) fn pair() -> (Self, Pending) {
         let (head, pending) = oneshot::channel();
@@ -209,7 +209,7 @@ impl Pending {
         let is_events = reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
         let mut response = Response::new(AnswerBody {
             whole: Some(reply.body).filter(|body| !body.is_empty()),
-            signs: (chunks.is_some() && is_events).then(Signs::new),
+            signs: (chunks.is_some() && is_events).then(KeepAliveTimer::new),
             chunks,
         });
         *response.status_mut() = reply.status;
@@ -224,19 +224,19 @@ pub(crate) struct AnswerBody {
     whole: Option<Bytes>,
     chunks: Option<mpsc::Receiver<Bytes>>,
     /// Keep-alive comments, for an event stream.
-    signs: Option<Signs>,
+    signs: Option<KeepAliveTimer>,
 }
 
 /// Emits a comment in an event stream whenever nothing was written for [`KEEP_ALIVE_EVERY`].
 #[derive(Debug)]
-struct Signs {
+struct KeepAliveTimer {
     due: Pin<Box<Sleep>>,
     written: Instant,
     /// The last bytes that were written.
     end: [u8; 3],
 }
 
-impl Signs {
+impl KeepAliveTimer {
     fn new() -> Self {
         Self {
             due: Box::pin(sleep(KEEP_ALIVE_EVERY)),
@@ -341,8 +341,8 @@ mod tests {
 
     use super::*;
 
-    async fn streamed(kind: &'static str) -> (Answer, AnswerBody) {
-        let (mut answer, pending) = Answer::pair();
+    async fn streamed(kind: &'static str) -> (ResponseSender, AnswerBody) {
+        let (mut answer, pending) = ResponseSender::pair();
         let head = Reply::empty(StatusCode::OK);
         answer.begin(head.with(CONTENT_TYPE, HeaderValue::from_static(kind)));
         let response = pending.response().await.expect("it has begun");
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_quiet_stream_of_events_gets_a_comment_that_changes_no_event() {
+    async fn an_idle_event_stream_gets_keep_alive_comments_that_alter_no_event() {
         let (answer, mut body) = streamed("text/event-stream; charset=utf-8").await;
         for (said, comment) in [
             ("", ":\n\n"),
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_no_stream_of_events_gets_no_comment() {
+    async fn a_json_response_gets_no_keep_alive_comment() {
         let (_answer, mut body) = streamed("application/json").await;
         let silent = tokio::time::timeout(KEEP_ALIVE_EVERY * 3, next(&mut body)).await;
         assert!(silent.is_err());

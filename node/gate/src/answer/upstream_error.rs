@@ -18,7 +18,7 @@ const WORD_CHARS_MAX: usize = 40;
 
 /// An upstream failure. `Display` describes it in one sentence that begins with "the server".
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum UpstreamFailure {
     /// The connection broke before the response was complete.
     Cut,
     /// The response is compressed, although the gateway asks only for uncompressed ones.
@@ -72,7 +72,7 @@ pub(crate) enum Trouble {
 
 /// Whether the server has run the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ran {
+pub(crate) enum ExecutionCertainty {
     /// The server says that it has not.
     No,
     /// Unknown.
@@ -81,7 +81,7 @@ pub(crate) enum Ran {
     Yes,
 }
 
-impl Trouble {
+impl UpstreamFailure {
     /// The `call` timeout expired.
     pub(crate) fn late(after: Duration) -> Self {
         let setting = "deadlines.call";
@@ -103,19 +103,19 @@ impl Trouble {
     }
 
     /// Whether the server ran the request.
-    pub(crate) fn ran(&self) -> Ran {
+    pub(crate) fn ran(&self) -> ExecutionCertainty {
         match self {
             // RFC 9110, 15.4.8 and 15.4.9: the same request is to be sent elsewhere. With 303, the
             // request has run and its response is elsewhere.
             Self::Moved {
                 status: 307 | 308, ..
-            } => Ran::No,
+            } => ExecutionCertainty::No,
             // This is only the server's claim, so it is no reason to refund quota.
             Self::Failed {
                 status: TOO_MANY, ..
-            } => Ran::No,
+            } => ExecutionCertainty::No,
             Self::Moved { status: 303, .. } | Self::SessionId { .. } | Self::TooLarge { .. } => {
-                Ran::Yes
+                ExecutionCertainty::Yes
             }
             Self::Cut
             | Self::Encoded { .. }
@@ -123,7 +123,7 @@ impl Trouble {
             | Self::Failed { .. }
             | Self::Late { .. }
             | Self::Moved { .. }
-            | Self::Unreadable { .. } => Ran::Perhaps,
+            | Self::Unreadable { .. } => ExecutionCertainty::Perhaps,
         }
     }
 
@@ -132,7 +132,7 @@ impl Trouble {
         match self {
             Self::Cut | Self::Ended => Status::UpstreamDown,
             Self::Late { .. } => Status::Timeout,
-            Self::Moved { .. } if self.ran() == Ran::No => Status::NotSent,
+            Self::Moved { .. } if self.ran() == ExecutionCertainty::No => Status::NotSent,
             Self::Encoded { .. }
             | Self::Failed { .. }
             | Self::Moved { .. }
@@ -185,9 +185,9 @@ impl Trouble {
     /// The message for the client of a recorded call: what happened, and whether the call ran.
     pub(crate) fn of_call(&self) -> String {
         let ran = match self.ran() {
-            Ran::No => "the call did not run",
-            Ran::Perhaps => "the call may have run; do not repeat it",
-            Ran::Yes => "the call has run",
+            ExecutionCertainty::No => "the call did not run",
+            ExecutionCertainty::Perhaps => "the call may have run; do not repeat it",
+            ExecutionCertainty::Yes => "the call has run",
         };
         format!("{self}; {ran}")
     }
@@ -204,7 +204,7 @@ pub(crate) fn http(status: u16) -> Cow<'static, str> {
     Cow::Owned(format!("http_{status}"))
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for UpstreamFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the server ")?;
         match self {

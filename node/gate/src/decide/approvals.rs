@@ -12,7 +12,7 @@ use tollbook_state::command::{CallId, ExactCall};
 use tollbook_upstream::mask::is_secret_name;
 use tollbook_upstream::vault::{VALUE_BYTES_MAX, VaultError};
 
-use super::ruling::Ruled;
+use super::ruling::CallDecision;
 use crate::answer::refusal::Refusal;
 use crate::call::Call;
 use crate::grants::Grant;
@@ -59,7 +59,7 @@ impl Approvals {
         &self,
         grant: &Grant,
         calls: &[&Call],
-        rulings: &mut [Ruled],
+        rulings: &mut [CallDecision],
     ) -> Result<(), Refusal> {
         for (call, ruled) in calls.iter().zip(rulings) {
             let Some(controls) = &mut ruled.controls else {

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use tollbook_mcp::ToolCall;
-use tollbook_policy::{Cause, MethodVerdict, Pin, Policy};
+use tollbook_policy::{Cause, MethodDecision, Pin, Policy};
 use tollbook_raft::Replica;
 use tollbook_state::command::{
     LimitRow, PolicyDigest, PolicyPut, RuleRow, Scope, ShadowRuling, Window,
@@ -17,7 +17,7 @@ use crate::answer::refusal::Refusal;
 use crate::call::{Call, CallKind};
 use crate::commitments::WantedEvidence;
 use crate::decide::approvals::Approvals;
-use crate::decide::ruling::Ruled;
+use crate::decide::ruling::CallDecision;
 use crate::decide::shadow;
 use crate::decide::tools::{CompiledTools, PinnedTool};
 use crate::grants::Grant;
@@ -30,8 +30,8 @@ const COMPILED_MAX: usize = 3 * tollbook_state::limits::POLICIES;
 /// The decisions on a set of calls, and the policy that made them. Only [`Policies::decide`]
 /// constructs it.
 #[derive(Debug)]
-pub(crate) struct Decided {
-    pub(crate) rulings: Vec<Ruled>,
+pub(crate) struct BatchDecision {
+    pub(crate) rulings: Vec<CallDecision>,
     /// The response inspector of each call. Calls beyond the end of this list have none.
     pub(crate) inspectors: SmallVec<[Option<Arc<Inspector>>; 1]>,
     /// Empty unless the policy has a shadow.
@@ -54,7 +54,7 @@ pub(crate) struct Policies {
     tools: CompiledTools,
 }
 
-impl Decided {
+impl BatchDecision {
     /// The digest of the policy that decided. `None` if the grant has no policy.
     pub(crate) fn policy(&self) -> Option<PolicyDigest> {
         self.policy
@@ -77,7 +77,7 @@ impl Decided {
 
     /// Whether no call is denied.
     pub(crate) fn allows_all(&self) -> bool {
-        self.rulings.iter().all(Ruled::allows)
+        self.rulings.iter().all(CallDecision::allows)
     }
 
     /// Evaluates the shadow policy, if any. `both` is the shadow policy and the active one.
@@ -106,7 +106,7 @@ impl Policies {
         &self,
         grant: &Grant,
         calls: &[&Call],
-        decided: &mut Decided,
+        decided: &mut BatchDecision,
     ) -> Result<(), Refusal> {
         self.approvals.prepare(grant, calls, &mut decided.rulings)
     }
@@ -123,20 +123,24 @@ impl Policies {
     }
 
     /// Evaluates calls against the current version of the grant's policy.
-    pub(crate) async fn decide(&self, grant: &Grant, calls: &[&Call]) -> Result<Decided, Refusal> {
-        let in_force = self.in_force(grant).await?;
-        let policy = in_force.as_ref().map(|(_, policy)| policy);
+    pub(crate) async fn decide(
+        &self,
+        grant: &Grant,
+        calls: &[&Call],
+    ) -> Result<BatchDecision, Refusal> {
+        let active_policy = self.active_policy(grant).await?;
+        let policy = active_policy.as_ref().map(|(_, policy)| policy);
         let shadow = match self.shadow_of(grant) {
             Some(Err((digest, text))) => Box::pin(self.load(digest, text)).await,
             compiled => compiled.and_then(Result::ok),
         };
         let both = shadow.as_deref().zip(policy);
-        let mut decided = Decided {
+        let mut decided = BatchDecision {
             shadows: Vec::new(),
             rulings: Vec::with_capacity(calls.len()),
             inspectors: SmallVec::new(),
             kept: Vec::with_capacity(calls.len()),
-            policy: in_force.as_ref().map(|(digest, _)| *digest),
+            policy: active_policy.as_ref().map(|(digest, _)| *digest),
         };
         for (at, call) in calls.iter().enumerate() {
             let (tool, rules) = (call.tool(), policy.map(Arc::as_ref));
@@ -144,7 +148,7 @@ impl Policies {
             let ruled = match &tool {
                 None => {
                     decided.shadow(both, call, Pin::Free(None));
-                    judge_method(rules, call)?
+                    evaluate_method(rules, call)?
                 }
                 Some(tool) => {
                     let needs_schema = [rules, shadow.as_deref()]
@@ -159,7 +163,7 @@ impl Policies {
                     );
                     let pinned = pinned.await?;
                     decided.shadow(both, call, pinned.pin());
-                    judge_tool(rules, call, tool, &pinned)?
+                    evaluate_tool(rules, call, tool, &pinned)?
                 }
             };
             decided.rulings.push(ruled);
@@ -177,7 +181,7 @@ impl Policies {
         &self,
         grant: &Grant,
         calls: &[&Call],
-        decided: &mut Decided,
+        decided: &mut BatchDecision,
     ) -> Result<(), Refusal> {
         for (at, call) in calls.iter().enumerate() {
             if !call.method().starts_with("tasks/") {
@@ -203,7 +207,7 @@ impl Policies {
     }
 
     /// The labels that the active policies assign, except for the policy `name`.
-    pub(crate) async fn labels_beside(&self, name: &str) -> BTreeSet<String> {
+    pub(crate) async fn labels_of_other_policies(&self, name: &str) -> BTreeSet<String> {
         // A compilation failure has already been logged.
         drop(self.compile_all().await);
         self.replica.read(|state| {
@@ -229,7 +233,7 @@ impl Policies {
 
     /// The current version of the grant's policy, compiled. Compiling takes milliseconds, so it
     /// happens off the runtime's threads while the call waits.
-    pub(crate) async fn in_force(
+    pub(crate) async fn active_policy(
         &self,
         grant: &Grant,
     ) -> Result<Option<(PolicyDigest, Arc<Policy>)>, Refusal> {
@@ -309,18 +313,18 @@ impl Policies {
     }
 }
 
-fn judge_tool(
+fn evaluate_tool(
     policy: Option<&Policy>,
     call: &Call,
     tool: &ToolCall<'_>,
     pinned: &PinnedTool,
-) -> Result<Ruled, Refusal> {
+) -> Result<CallDecision, Refusal> {
     let Some(policy) = policy else {
-        let mut ruled = Ruled::deny(Cause::NoPolicy);
+        let mut ruled = CallDecision::deny(Cause::NoPolicy);
         ruled.definition = pinned.hash;
         return Ok(ruled);
     };
-    let ruled = Ruled::of_tool(policy, &tool.name, tool.arguments, pinned);
+    let ruled = CallDecision::of_tool(policy, &tool.name, tool.arguments, pinned);
     // Check only allowed calls, because the error would reveal a hidden tool.
     if let Some(compiled) = &pinned.compiled
         && ruled.allows()
@@ -349,19 +353,19 @@ fn inspector(policy: &Arc<Policy>, call: &Call, tool: Option<&str>) -> Option<In
     Some(inspector)
 }
 
-fn judge_method(policy: Option<&Policy>, call: &Call) -> Result<Ruled, Refusal> {
+fn evaluate_method(policy: Option<&Policy>, call: &Call) -> Result<CallDecision, Refusal> {
     Ok(match policy.map(|policy| policy.method(call.method())) {
-        Some(MethodVerdict::Allow(permit)) => Ruled::allow(&permit),
+        Some(MethodDecision::Allow(permit)) => CallDecision::allow(&permit),
         // Clients open this stream automatically and work without it, so act as if it did not
         // exist.
-        Some(MethodVerdict::Deny(_)) | None if call.is_get() => return Err(Refusal::NO_STREAM),
-        Some(MethodVerdict::Deny(denied)) => Ruled::deny(denied),
+        Some(MethodDecision::Deny(_)) | None if call.is_get() => return Err(Refusal::NO_STREAM),
+        Some(MethodDecision::Deny(denied)) => CallDecision::deny(denied),
         // Unrecorded messages do not reach this point, so this is a request that uses the name of a
         // notification, which has no legitimate use.
-        Some(MethodVerdict::Call | MethodVerdict::Drop | MethodVerdict::Pass) => {
-            Ruled::deny(Cause::Method { listed: false })
+        Some(MethodDecision::Call | MethodDecision::Drop | MethodDecision::Pass) => {
+            CallDecision::deny(Cause::Method { listed: false })
         }
-        None => Ruled::deny(Cause::NoPolicy),
+        None => CallDecision::deny(Cause::NoPolicy),
     })
 }
 

@@ -5,24 +5,26 @@ use smallvec::SmallVec;
 
 use tollbook_policy::json::Value;
 use tollbook_policy::{self as policy, Permit, Policy, Verdict};
-use tollbook_state::command::{Cause, Charge, Controls, Decision, NotCaptured, OpenRule};
+use tollbook_state::command::{
+    AdmissionControls, Cause, Charge, Decision, DeferredRule, NotCaptured,
+};
 
 use super::tools::PinnedTool;
 
 /// The policy's decision on one call.
 #[derive(Debug)]
-pub(crate) struct Ruled {
+pub(crate) struct CallDecision {
     /// Private, so that an allow can be built only from a permit.
     decision: Decision,
     /// The hash of the tool definition that the call was evaluated against.
     pub(crate) definition: Option<[u8; 32]>,
     /// `None` under a policy without tool control, unless the tool is quarantined.
-    pub(crate) controls: Option<Box<Controls>>,
+    pub(crate) controls: Option<Box<AdmissionControls>>,
     /// What the agent is told in place of the recorded message. It can have data from the call.
     pub(crate) unrecorded_message: Option<String>,
 }
 
-impl Ruled {
+impl CallDecision {
     pub(crate) fn of_tool(
         policy: &Policy,
         tool: &str,
@@ -69,11 +71,11 @@ impl Ruled {
             for (label, least) in &*rule.seen {
                 seen.push((label.into(), *least));
             }
-            ruled.controls().open.push(OpenRule {
+            ruled.controls().open.push(DeferredRule {
                 rule: rule.rule,
                 indeterminate: rule.indeterminate,
                 seen,
-                ask: rule.ask.map(|ask| (ask.seconds, ask.people)),
+                ask: rule.ask.map(|ask| (ask.seconds, ask.approver_count)),
             });
         }
         ruled
@@ -120,7 +122,7 @@ impl Ruled {
         }
     }
 
-    pub(crate) fn controls(&mut self) -> &mut Controls {
+    pub(crate) fn controls(&mut self) -> &mut AdmissionControls {
         self.controls.get_or_insert_default()
     }
 

@@ -1,6 +1,6 @@
 //! Evaluates a call under a shadow policy. The result is only recorded, and never enforced.
 
-use tollbook_policy::{Cause, Deferred, LimitCause, MethodVerdict, Permit, Pin, Policy, Verdict};
+use tollbook_policy::{Cause, Deferred, LimitCause, MethodDecision, Permit, Pin, Policy, Verdict};
 use tollbook_state::command::{PolicyDigest, ShadowRule, ShadowRuling};
 
 use crate::call::Call;
@@ -19,9 +19,9 @@ pub(super) fn evaluate(
     let verdict = match &tool {
         Some(tool) => shadow.decide_pinned(&tool.name, tool.arguments, pin),
         None => match shadow.method(call.method()) {
-            MethodVerdict::Allow(permit) => Verdict::Allow(permit),
-            MethodVerdict::Deny(cause) => Verdict::Deny(cause),
-            MethodVerdict::Call | MethodVerdict::Drop | MethodVerdict::Pass => {
+            MethodDecision::Allow(permit) => Verdict::Allow(permit),
+            MethodDecision::Deny(cause) => Verdict::Deny(cause),
+            MethodDecision::Call | MethodDecision::Drop | MethodDecision::Pass => {
                 Verdict::Deny(Cause::Method { listed: false })
             }
         },

@@ -8,27 +8,29 @@ use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use tollbook_mcp::inspect::{ResponseClass, RpcResponse, Rubbish, ServerMessage, inspect};
+use tollbook_mcp::inspect::{
+    InvalidServerMessage, ResponseClass, RpcResponse, ServerMessage, inspect,
+};
 use tollbook_mcp::{Era, Id, sse};
 use tollbook_state::command::Status;
-use tollbook_upstream::headers::{EVENTS, Forms};
+use tollbook_upstream::headers::{AcceptedFormats, EVENTS};
 use tollbook_upstream::http_time::retry_after;
 
 use super::exchange::{Exchange, SHUTDOWN};
 use super::stream::Ending;
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{JSON, Reply};
-use crate::answer::upstream_error::{self, Trouble};
+use crate::answer::upstream_error::{self, UpstreamFailure};
 use crate::call::handle;
 use crate::commitments::ReplyEvidence;
 use crate::inspect::read_reply;
-use crate::record::ledger::Handed;
+use crate::record::ledger::IssuedHandles;
 
 /// The description of a response whose ID is not the request's.
-pub(super) const OF_ANOTHER: &str = "a response to a different request";
+pub(super) const MISMATCHED_RESPONSE: &str = "a response to a different request";
 
 /// The end of a call: the outcome for the audit log, and the response for the client.
-pub(super) struct JudgedReply {
+pub(super) struct ClassifiedResponse {
     pub(super) status: Status,
     /// The server provably did nothing.
     pub(super) never_reached: bool,
@@ -37,21 +39,21 @@ pub(super) struct JudgedReply {
     /// The size of the response, as far as it is known.
     pub(super) bytes: u64,
     /// The handles that the server issued, which the client may present later.
-    pub(super) handed: Handed,
+    pub(super) handed: IssuedHandles,
     pub(super) evidence: ReplyEvidence,
     pub(super) reply: Result<Reply, Refusal>,
     /// True if the response came from the server, not from the gateway.
     pub(super) is_servers: bool,
 }
 
-impl JudgedReply {
+impl ClassifiedResponse {
     pub(super) fn new(status: Status, reply: Result<Reply, Refusal>) -> Self {
         Self {
             status,
             never_reached: false,
             cause: None,
             bytes: 0,
-            handed: Handed::default(),
+            handed: IssuedHandles::default(),
             evidence: ReplyEvidence::default(),
             is_servers: false,
             reply,
@@ -86,8 +88,8 @@ impl JudgedReply {
     }
 }
 
-impl From<Trouble> for JudgedReply {
-    fn from(trouble: Trouble) -> Self {
+impl From<UpstreamFailure> for ClassifiedResponse {
+    fn from(trouble: UpstreamFailure) -> Self {
         Self {
             cause: Some(trouble.cause()),
             ..Self::new(trouble.status(), Err(Refusal::Unanswered(trouble)))
@@ -96,25 +98,31 @@ impl From<Trouble> for JudgedReply {
 }
 
 /// Classifies a buffered response.
-pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &Bytes) -> JudgedReply {
+pub(super) fn classify_buffered(
+    exchange: &Exchange<'_>,
+    head: Reply,
+    body: &Bytes,
+) -> ClassifiedResponse {
     let Some(id) = exchange.id() else {
-        return JudgedReply::new(Status::RpcError, Ok(no_stream(exchange, head.status)));
+        return ClassifiedResponse::new(Status::RpcError, Ok(no_stream(exchange, head.status)));
     };
     if !head.status.is_success() {
-        return judge_refused(exchange, id, head, body);
+        return classify_rejected(exchange, id, head, body);
     }
     let what = match read_reply(body) {
         ServerMessage::Response(response) if exchange.answers(&response) => {
             let told = exchange.position.as_ref().and_then(|at| at.tell(body));
             let body = told.map_or_else(|| body.clone(), Bytes::from);
             let evidence = exchange.commit(&body);
-            let judged = judge_ending(exchange.end(response, body, evidence));
-            return JudgedReply {
-                reply: judged.reply.map(|reply| form(exchange, head, reply.body)),
-                ..judged
+            let classified = classify_ending(exchange.end(response, body, evidence));
+            return ClassifiedResponse {
+                reply: classified
+                    .reply
+                    .map(|reply| form(exchange, head, reply.body)),
+                ..classified
             };
         }
-        ServerMessage::Response(_) => OF_ANOTHER,
+        ServerMessage::Response(_) => MISMATCHED_RESPONSE,
         ServerMessage::Notification { .. } | ServerMessage::Request { .. } => {
             "a message that is not a response"
         }
@@ -122,12 +130,17 @@ pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &Bytes) ->
         ServerMessage::Rubbish(_) if body.trim_ascii_start().starts_with(b"<") => "an HTML page",
         ServerMessage::Rubbish(rubbish) => what(rubbish),
     };
-    exchange.note(Trouble::unreadable(what)).into()
+    exchange.note(UpstreamFailure::unreadable(what)).into()
 }
 
 /// Classifies a response with an error status. If the body has a JSON-RPC error, it counts as the
 /// response to the request, whatever its ID.
-fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> JudgedReply {
+fn classify_rejected(
+    exchange: &Exchange<'_>,
+    id: &Id,
+    head: Reply,
+    body: &[u8],
+) -> ClassifiedResponse {
     let status = head.status.as_u16();
     // Clients before 2026-07-28 end their session on any error status, which is right only if the
     // server has forgotten the session. Newer clients need the status to detect an older server.
@@ -138,35 +151,35 @@ fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> 
         StatusCode::OK
     };
     let Some((answer, body)) = refusing(id, body) else {
-        let pause = retry_after(&head.headers, exchange.gate.clock.wall());
+        let pause = retry_after(&head.headers, exchange.gateway.clock.wall());
         let retry_after_s = pause.and_then(|pause| pause.as_secs().try_into().ok());
-        let trouble = exchange.note(Trouble::Failed {
+        let trouble = exchange.note(UpstreamFailure::Failed {
             status,
             retry_after_s,
         });
-        let judged = JudgedReply::from(trouble);
+        let classified = ClassifiedResponse::from(trouble);
         return if is_forgotten {
-            JudgedReply {
+            ClassifiedResponse {
                 never_reached: exchange.is_of_call,
                 reply: Err(Refusal::SessionUnknown),
-                ..judged
+                ..classified
             }
         } else {
-            judged
+            classified
         };
     };
     let evidence = exchange.commit(&body);
-    let judged = judge_ending(exchange.end(answer, body, evidence));
+    let classified = classify_ending(exchange.end(answer, body, evidence));
     let head = Reply {
         status: shown,
         ..head
     };
     let head = head.with(CONTENT_TYPE, JSON);
-    JudgedReply {
+    ClassifiedResponse {
         never_reached: is_forgotten && exchange.is_of_call,
         cause: Some(upstream_error::http(status)),
-        reply: judged.reply.map(|reply| head.body(reply.body)),
-        ..judged
+        reply: classified.reply.map(|reply| head.body(reply.body)),
+        ..classified
     }
 }
 
@@ -211,8 +224,10 @@ pub(super) fn form(exchange: &Exchange<'_>, head: Reply, message: Bytes) -> Repl
         ..head
     };
     match exchange.forms() {
-        Forms::Events => head.with(CONTENT_TYPE, EVENTS).body(sse::frame(&message)),
-        Forms::Both | Forms::Json => head.with(CONTENT_TYPE, JSON).body(message),
+        AcceptedFormats::Events => head.with(CONTENT_TYPE, EVENTS).body(sse::frame(&message)),
+        AcceptedFormats::Both | AcceptedFormats::Json => {
+            head.with(CONTENT_TYPE, JSON).body(message)
+        }
     }
 }
 
@@ -228,7 +243,7 @@ pub(super) fn as_event(ending: Ending) -> Ending {
 }
 
 /// Classifies the end of a stream or of a message.
-pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
+pub(super) fn classify_ending(ending: Ending) -> ClassifiedResponse {
     match ending {
         Ending::Final {
             answer,
@@ -240,37 +255,39 @@ pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
                 ResponseClass::RpcError => Status::RpcError,
                 ResponseClass::ToolError => Status::ToolError,
             };
-            JudgedReply {
-                handed: Handed {
+            ClassifiedResponse {
+                handed: IssuedHandles {
                     handles: answer.handed.iter().map(|text| handle(text)).collect(),
                     asks: answer.class == ResponseClass::InputRequired,
                     again: None,
                 },
                 evidence,
                 is_servers: true,
-                ..JudgedReply::new(status, Ok(Reply::empty(StatusCode::OK).body(raw)))
+                ..ClassifiedResponse::new(status, Ok(Reply::empty(StatusCode::OK).body(raw)))
             }
         }
-        Ending::Withheld { reply } => JudgedReply::new(Status::Ok, Ok(reply)),
-        Ending::Cancelled => JudgedReply::cancelled(),
-        Ending::Cut => JudgedReply::cut(),
+        Ending::Withheld { reply } => ClassifiedResponse::new(Status::Ok, Ok(reply)),
+        Ending::Cancelled => ClassifiedResponse::cancelled(),
+        Ending::Cut => ClassifiedResponse::cut(),
         // Without a session, the stream cannot be resumed.
-        Ending::Resumable => JudgedReply::new(Status::Detached, Err(Refusal::Unsettled)),
+        Ending::Resumable => ClassifiedResponse::new(Status::Detached, Err(Refusal::Unsettled)),
         Ending::Trouble(trouble) => trouble.into(),
-        Ending::Untaken => JudgedReply {
+        Ending::Untaken => ClassifiedResponse {
             cause: Some(Cow::Borrowed("client_takes_nothing")),
-            ..JudgedReply::new(Status::Timeout, Err(Refusal::Unsettled))
+            ..ClassifiedResponse::new(Status::Timeout, Err(Refusal::Unsettled))
         },
     }
 }
 
 /// Describes why a message cannot be forwarded.
-pub(super) fn what(rubbish: Rubbish) -> &'static str {
+pub(super) fn what(rubbish: InvalidServerMessage) -> &'static str {
     match rubbish {
-        Rubbish::Crowded => "a message with too many fields",
-        Rubbish::DuplicateKey => "a message with a duplicate key",
-        Rubbish::MistakableKey(_) => "a message with a key that can be mistaken for another",
-        Rubbish::NotAMessage => "JSON that is not a JSON-RPC message",
-        Rubbish::NotAnObject => "something other than a JSON-RPC message",
+        InvalidServerMessage::Crowded => "a message with too many fields",
+        InvalidServerMessage::DuplicateKey => "a message with a duplicate key",
+        InvalidServerMessage::MistakableKey(_) => {
+            "a message with a key that can be mistaken for another"
+        }
+        InvalidServerMessage::NotAMessage => "JSON that is not a JSON-RPC message",
+        InvalidServerMessage::NotAnObject => "something other than a JSON-RPC message",
     }
 }

@@ -1,6 +1,7 @@
 //! One exchange with an upstream server: sends the request and handles the start of the response.
 
 mod attempt;
+mod decode;
 mod sent;
 
 use std::net::IpAddr;
@@ -9,39 +10,42 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, LOCATION, USER_AGENT};
+use http::header::{ACCEPT, CONTENT_TYPE, LOCATION, USER_AGENT};
 use http::response::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
 use tollbook_mcp::inspect::RpcResponse;
 use tollbook_mcp::{Era, Id, reply};
-use tollbook_policy::{MethodVerdict, Policy};
+use tollbook_policy::{MethodDecision, Policy};
 use tollbook_state::State;
 use tollbook_state::command::Status;
 use tollbook_upstream::clock::Moment;
-use tollbook_upstream::headers::{BOTH_FORMS, EVENTS, Forms, PROTOCOL_VERSION, is_event_stream};
+use tollbook_upstream::headers::{
+    AcceptedFormats, BOTH_FORMS, EVENTS, PROTOCOL_VERSION, is_event_stream,
+};
 use tollbook_upstream::routes::Route;
-use tollbook_upstream::{Broken, NotSent, Outgoing, ReplyBody, headers, with_causes};
+use tollbook_upstream::{NotSent, Outgoing, ReplyBody, ResponseReadError, headers, with_causes};
 
+pub(super) use self::decode::negotiated;
+use self::decode::{encoding, without_mark};
 use self::sent::SentParts;
-use super::classify::JudgedReply;
+use super::classify::ClassifiedResponse;
 use super::send::{authorize, route, send};
 use super::stream::Ending;
 use crate::answer::position::Position;
-use crate::answer::refusal::{Asker, Refusal};
-use crate::answer::reply::{Answer, JSON, Reply};
-use crate::answer::upstream_error::{self, Ran, Trouble};
+use crate::answer::refusal::{Refusal, RequesterInfo};
+use crate::answer::reply::{JSON, Reply, ResponseSender};
+use crate::answer::upstream_error::{self, ExecutionCertainty, UpstreamFailure};
 use crate::call::{Call, CallKind};
 use crate::commitments::{Committer, ReplyEvidence};
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::SESSION_ID;
 use crate::inspect::Inspector;
 use crate::outage_check::note_unsent;
 use crate::sessions::pending::RequestKey;
-use crate::sessions::resumable::FollowedDebt;
+use crate::sessions::resumable::ResumableReader;
 use crate::sessions::session::Session;
 
 /// How long to wait for the response to a request that its client has cancelled.
@@ -51,9 +55,9 @@ pub(super) const SHUTDOWN: &str = "shutdown";
 
 /// One in-flight request, with the context that is needed to check its response.
 pub(super) struct Exchange<'a> {
-    pub(super) gate: &'a Arc<Gate>,
+    pub(super) gateway: &'a Arc<Gateway>,
     pub(super) grant: &'a Grant,
-    asker: Asker,
+    asker: RequesterInfo,
     /// The session, and whether its client can respond to the server's requests.
     session: Option<(Session, bool)>,
     /// True for an admitted call, or the resumption of one.
@@ -63,7 +67,7 @@ pub(super) struct Exchange<'a> {
 
     /// Lets the client cancel the request with a notification, in the legacy era.
     open: Option<Cancellable<'a>>,
-    forms: Forms,
+    forms: AcceptedFormats,
     /// Decides which requests of the server reach the client. None: none do.
     policy: Option<Arc<Policy>>,
     /// The deadline for the response if no progress is reported before it.
@@ -75,7 +79,7 @@ pub(super) struct Exchange<'a> {
     /// The audit log position to add to the response.
     pub(super) position: Option<Box<Position>>,
     /// Set if the client may resume the stream to get the response.
-    pub(super) follows: Option<FollowedDebt>,
+    pub(super) follows: Option<ResumableReader>,
     /// The client's self-reported name and source address, for records written during the exchange.
     pub(super) caller: (Option<HeaderValue>, Option<IpAddr>),
     pub(super) sent: SentParts,
@@ -90,7 +94,7 @@ pub(super) struct ReplyHead {
 }
 
 /// An upstream response, buffered or streamed.
-pub(super) enum Came {
+pub(super) enum ReceivedResponse {
     /// A body that was read to its end.
     Whole { head: ReplyHead, body: Bytes },
     /// An event stream that has yet to be read.
@@ -99,40 +103,40 @@ pub(super) enum Came {
 
 /// A request that its client may still cancel with a notification.
 struct Cancellable<'a> {
-    gate: &'a Gate,
+    gateway: &'a Gateway,
     key: RequestKey,
     called_off: CancellationToken,
 }
 
 impl<'a> Exchange<'a> {
-    pub(super) async fn new(gate: &'a Arc<Gate>, grant: &'a Grant, call: &Call) -> Self {
+    pub(super) async fn new(gateway: &'a Arc<Gateway>, grant: &'a Grant, call: &Call) -> Self {
         // Without a policy that compiles, no request of the server reaches the client.
-        let policy = gate.policies.in_force(grant).await.ok().flatten();
+        let policy = gateway.policies.active_policy(grant).await.ok().flatten();
         let client = if call.kind() == CallKind::Listen {
             HeaderValue::try_from(&*call.client()).ok()
         } else {
             call.headers().get(USER_AGENT).cloned()
         };
-        let now = gate.clock.moment();
-        let asker = Asker {
+        let now = gateway.clock.moment();
+        let asker = RequesterInfo {
             era: call.wire().era,
             ..call.asker()
         };
         let open = call.session().zip(asker.id.as_ref());
         let open = open.map(|(session, id)| RequestKey::new(grant.id, session, id.meaning()));
-        let open = open.map(|key| Cancellable::new(gate, key));
+        let open = open.map(|key| Cancellable::new(gateway, key));
         Self {
-            gate,
+            gateway,
             grant,
             asker,
             open,
-            forms: Forms::taken(call.headers()),
+            forms: AcceptedFormats::taken(call.headers()),
             session: call.session().map(|it| (it.clone(), call.takes_requests)),
             is_of_call: false,
             inspector: None,
             policy: policy.map(|(_, policy)| policy),
-            deadline: now.after(gate.deadlines().call),
-            deadline_max: now.after(gate.deadlines().longest_call()),
+            deadline: now.after(gateway.deadlines().call),
+            deadline_max: now.after(gateway.deadlines().longest_call()),
             committer: None,
             position: None,
             follows: None,
@@ -199,7 +203,7 @@ impl<'a> Exchange<'a> {
     pub(super) fn opens(&self, method: &str) -> bool {
         self.policy
             .as_ref()
-            .is_some_and(|policy| matches!(policy.method(method), MethodVerdict::Allow(_)))
+            .is_some_and(|policy| matches!(policy.method(method), MethodDecision::Allow(_)))
     }
 
     /// The first of these requests of the server that may not reach the client.
@@ -212,7 +216,7 @@ impl<'a> Exchange<'a> {
     pub(super) fn lets_through(&self, method: &str) -> bool {
         self.policy
             .as_ref()
-            .is_some_and(|policy| matches!(policy.server_request(method), MethodVerdict::Allow(_)))
+            .is_some_and(|policy| matches!(policy.server_request(method), MethodDecision::Allow(_)))
     }
 
     /// Remembers a server request that is forwarded to the client. Returns false if the client
@@ -222,12 +226,12 @@ impl<'a> Exchange<'a> {
             return false;
         };
         let key = RequestKey::new(self.grant.id, session, id.meaning());
-        self.gate.sessions.asked.put(key, ());
+        self.gateway.sessions.asked.put(key, ());
         true
     }
 
     /// The response formats that the client accepts.
-    pub(super) fn forms(&self) -> Forms {
+    pub(super) fn forms(&self) -> AcceptedFormats {
         self.forms
     }
 
@@ -245,10 +249,10 @@ impl<'a> Exchange<'a> {
         &self,
         mut call: Call,
         send_by: Moment,
-        answer: &Answer,
-    ) -> Result<Came, JudgedReply> {
+        answer: &ResponseSender,
+    ) -> Result<ReceivedResponse, ClassifiedResponse> {
         if let Some(refusal) = call.unsendable.take() {
-            return Err(JudgedReply::unsent(
+            return Err(ClassifiedResponse::unsent(
                 Status::UpstreamDown,
                 "no_session",
                 *refusal,
@@ -256,7 +260,7 @@ impl<'a> Exchange<'a> {
         }
         let hangs_up = self.asker.era == Era::Modern || call.is_get();
         let headers = self.headers(&mut call);
-        let (method, body) = self.sent.take_body(call, &self.gate.readers);
+        let (method, body) = self.sent.take_body(call, &self.gateway.readers);
         let outgoing = Outgoing {
             method,
             headers,
@@ -267,10 +271,10 @@ impl<'a> Exchange<'a> {
         tokio::select! {
             biased;
             came = exchange => came,
-            () = answer.gone(), if hangs_up => Err(JudgedReply::cancelled()),
-            () = self.called_off() => Err(JudgedReply::cancelled()),
+            () = answer.gone(), if hangs_up => Err(ClassifiedResponse::cancelled()),
+            () = self.called_off() => Err(ClassifiedResponse::cancelled()),
             // The drain period has ended, so the outcome is unknown.
-            () = self.gate.health.cut.cancelled() => Err(JudgedReply::cut()),
+            () = self.gateway.health.cut.cancelled() => Err(ClassifiedResponse::cut()),
         }
     }
 
@@ -306,10 +310,14 @@ impl<'a> Exchange<'a> {
         headers
     }
 
-    async fn round_trip(&self, outgoing: Outgoing, send_by: Moment) -> Result<Came, JudgedReply> {
-        let route = route(self.gate, self.grant).map_err(|error| {
+    async fn round_trip(
+        &self,
+        outgoing: Outgoing,
+        send_by: Moment,
+    ) -> Result<ReceivedResponse, ClassifiedResponse> {
+        let route = route(self.gateway, self.grant).map_err(|error| {
             tracing::error!(%error, server = self.server(), "cannot call a server");
-            JudgedReply::unsent(Status::NotSent, "definition", Refusal::UpstreamDown)
+            ClassifiedResponse::unsent(Status::NotSent, "definition", Refusal::UpstreamDown)
         })?;
         let is_get = outgoing.method == Method::GET;
         let response = if self.grant.is_connected {
@@ -318,21 +326,21 @@ impl<'a> Exchange<'a> {
             self.attempt(&route, outgoing, send_by, None).await
         };
         let (parts, body) = response?.into_parts();
-        self.gate.ledger.outages.succeed(self.grant.server);
+        self.gateway.ledger.outages.succeed(self.grant.server);
         let status = parts.status;
         // For a GET, the client is told only that the stream did not open.
         if let Some(fault) = self.refused(&parts, &route)
             && !is_get
         {
-            body.read_on(&self.gate.tasks);
+            body.read_on(&self.gateway.tasks);
             return Err(fault);
         }
         let kind = parts.headers.get(CONTENT_TYPE);
         let is_stream = status.is_success() && kind.is_some_and(is_event_stream);
         let encoding = encoding(&parts.headers).filter(|_| status.is_success());
         if let Some(encoding) = encoding {
-            body.read_on(&self.gate.tasks);
-            return Err(self.fault(Trouble::Encoded { encoding }));
+            body.read_on(&self.gateway.tasks);
+            return Err(self.fault(UpstreamFailure::Encoded { encoding }));
         }
         let session = parts.headers.get(SESSION_ID);
         let session = session.and_then(|id| id.to_str().ok());
@@ -347,16 +355,16 @@ impl<'a> Exchange<'a> {
         if is_stream && (is_get || self.asker.id.is_some()) {
             let mut head = head(headers::of_stream(&parts.headers));
             head.reply.status = StatusCode::OK;
-            return Ok(Came::Stream { head, body });
+            return Ok(ReceivedResponse::Stream { head, body });
         }
         let head = head(headers::of_message(&parts.headers));
         if self.asker.id.is_none() {
             // The body is not needed, and might never end.
-            body.read_on(&self.gate.tasks);
+            body.read_on(&self.gateway.tasks);
             let body = Bytes::new();
-            return Ok(Came::Whole { head, body });
+            return Ok(ReceivedResponse::Whole { head, body });
         }
-        let limit = self.gate.limits.reply_bytes;
+        let limit = self.gateway.limits.reply_bytes;
         let body = match body.whole(limit, self.deadline).await {
             Ok(body) => without_mark(body),
             // The error status is enough.
@@ -364,18 +372,18 @@ impl<'a> Exchange<'a> {
             Err(broken) => return Err(self.fault(self.trouble_of(&broken))),
         };
         let body = self.described(&body).map_or(body, Bytes::from);
-        Ok(Came::Whole { head, body })
+        Ok(ReceivedResponse::Whole { head, body })
     }
 
     /// Classifies redirects and authentication failures, for which the body does not matter.
-    fn refused(&self, parts: &Parts, route: &Route) -> Option<JudgedReply> {
+    fn refused(&self, parts: &Parts, route: &Route) -> Option<ClassifiedResponse> {
         let status = parts.status.as_u16();
         match status {
             301 | 302 | 303 | 307 | 308 => {
                 let to = parts.headers.get(LOCATION);
                 let to = to.and_then(|to| route.redirected(to.to_str().ok()?));
                 let name = self.server();
-                Some(self.fault(Trouble::Moved { status, to, name }))
+                Some(self.fault(UpstreamFailure::Moved { status, to, name }))
             }
             401 | 403 | 407 => {
                 // The gateway's credential or configuration is wrong. The client cannot fix that.
@@ -384,11 +392,14 @@ impl<'a> Exchange<'a> {
                     server = self.server(),
                     "a server rejected the gateway's credential"
                 );
-                Some(JudgedReply {
+                Some(ClassifiedResponse {
                     // A 403 may come from the tool itself, after it has partly run.
                     never_reached: status != 403 && self.is_of_call,
                     cause: Some(upstream_error::http(status)),
-                    ..JudgedReply::new(Status::RpcError, Err(Refusal::UpstreamRefused { status }))
+                    ..ClassifiedResponse::new(
+                        Status::RpcError,
+                        Err(Refusal::UpstreamRefused { status }),
+                    )
                 })
             }
             _ => None,
@@ -396,7 +407,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Writes the failure of a sent request to the process log, and returns it.
-    pub(super) fn note(&self, trouble: Trouble) -> Trouble {
+    pub(super) fn note(&self, trouble: UpstreamFailure) -> UpstreamFailure {
         tracing::warn!(
             server = self.server(),
             "cannot forward the server's response: {trouble}"
@@ -404,36 +415,44 @@ impl<'a> Exchange<'a> {
         trouble
     }
 
-    fn fault(&self, trouble: Trouble) -> JudgedReply {
+    fn fault(&self, trouble: UpstreamFailure) -> ClassifiedResponse {
         let trouble = self.note(trouble);
-        JudgedReply {
-            never_reached: trouble.ran() == Ran::No,
+        ClassifiedResponse {
+            never_reached: trouble.ran() == ExecutionCertainty::No,
             bytes: trouble.bytes(),
             ..trouble.into()
         }
     }
 
     /// Converts a transport error that interrupted a response.
-    pub(super) fn trouble_of(&self, broken: &Broken) -> Trouble {
+    pub(super) fn trouble_of(&self, broken: &ResponseReadError) -> UpstreamFailure {
         tracing::debug!(
             reason = %with_causes(broken), server = self.server(),
             "a response was interrupted"
         );
         match broken {
-            Broken::Closed(_) | Broken::Connection(_) => Trouble::Cut,
-            Broken::Ended => Trouble::Ended,
-            Broken::Malformed(_) => Trouble::unreadable("something other than HTTP/1.1"),
-            Broken::TimedOut => Trouble::late(self.gate.deadlines().call),
-            Broken::TooLarge { limit, bytes } => Trouble::too_large(*limit, *bytes),
-            Broken::Undecodable(_) => Trouble::unreadable("corrupt compressed data"),
-            Broken::Upgraded => Trouble::unreadable("a switch to another protocol"),
+            ResponseReadError::Closed(_) | ResponseReadError::Connection(_) => UpstreamFailure::Cut,
+            ResponseReadError::Ended => UpstreamFailure::Ended,
+            ResponseReadError::Malformed(_) => {
+                UpstreamFailure::unreadable("something other than HTTP/1.1")
+            }
+            ResponseReadError::TimedOut => UpstreamFailure::late(self.gateway.deadlines().call),
+            ResponseReadError::TooLarge { limit, bytes } => {
+                UpstreamFailure::too_large(*limit, *bytes)
+            }
+            ResponseReadError::Undecodable(_) => {
+                UpstreamFailure::unreadable("corrupt compressed data")
+            }
+            ResponseReadError::Upgraded => {
+                UpstreamFailure::unreadable("a switch to another protocol")
+            }
         }
     }
 
     /// Responds in the background to a server request that will not reach the client, so that the
     /// tool does not hang. A ping succeeds, and all other methods get an error.
     pub(super) fn answer_server(&self, id: &Id, method: &str) {
-        let Ok(route) = route(self.gate, self.grant) else {
+        let Ok(route) = route(self.gateway, self.grant) else {
             return;
         };
         let body = match method {
@@ -451,24 +470,24 @@ impl<'a> Exchange<'a> {
                 headers.insert(PROTOCOL_VERSION, protocol);
             }
         }
-        let Ok(place) = Arc::clone(&self.gate.places.answers).try_acquire_owned() else {
+        let Ok(place) = Arc::clone(&self.gateway.places.answers).try_acquire_owned() else {
             // Drop the response if the server sends requests faster than it accepts responses.
             return;
         };
-        let (gate, grant) = (Arc::clone(self.gate), self.grant.clone());
-        self.gate.tasks.spawn(async move {
+        let (gateway, grant) = (Arc::clone(self.gateway), self.grant.clone());
+        self.gateway.tasks.spawn(async move {
             let _place = place;
-            let send_by = gate.clock.moment().after(gate.deadlines().admit);
+            let send_by = gateway.clock.moment().after(gateway.deadlines().admit);
             let mut outgoing = Outgoing {
                 method: Method::POST,
                 headers,
                 body,
             };
-            if authorize(&gate, &grant, &mut outgoing).is_err() {
+            if authorize(&gateway, &grant, &mut outgoing).is_err() {
                 return;
             }
             let (unrecorded, mut carried) = ((outgoing, None), Vec::new());
-            let sent = send(&gate, &grant, &route, unrecorded, send_by, &mut carried).await;
+            let sent = send(&gateway, &grant, &route, unrecorded, send_by, &mut carried).await;
             if let Ok(sent) = sent {
                 let answered = sent.response(send_by).await;
                 tracing::debug!(
@@ -476,7 +495,7 @@ impl<'a> Exchange<'a> {
                     "the gateway responded to a server's request on behalf of the client"
                 );
                 if let Ok(answered) = answered {
-                    answered.into_body().read_on(&gate.tasks);
+                    answered.into_body().read_on(&gateway.tasks);
                 }
             }
         });
@@ -486,15 +505,15 @@ impl<'a> Exchange<'a> {
     pub(super) fn server(&self) -> String {
         let id = self.grant.server;
         let name = |state: &State| state.server(&id).map(|server| server.name.clone());
-        let name = self.gate.replica.read(name);
+        let name = self.gateway.replica.read(name);
         name.unwrap_or_else(|| uuid::Uuid::from_bytes(id.0).to_string())
     }
 
-    fn not_sent(&self, reason: &NotSent) -> JudgedReply {
-        note_unsent(self.gate, self.grant, reason, self.sent.record.is_some());
+    fn not_sent(&self, reason: &NotSent) -> ClassifiedResponse {
+        note_unsent(self.gateway, self.grant, reason, self.sent.record.is_some());
         let why = with_causes(reason);
         tracing::info!(reason = %why, server = self.server(), "a call was not sent");
-        let not_sent = |cause, refusal| JudgedReply::unsent(Status::NotSent, cause, refusal);
+        let not_sent = |cause, refusal| ClassifiedResponse::unsent(Status::NotSent, cause, refusal);
         let lacks = |cause, why| not_sent(cause, Refusal::Unsent { why });
         match reason {
             NotSent::Closed => not_sent(SHUTDOWN, Refusal::Draining),
@@ -507,14 +526,16 @@ impl<'a> Exchange<'a> {
                 let (status, text) = (*status, *text);
                 not_sent("no_session", Refusal::Unheard { status, text })
             }
-            NotSent::Connect(_) => {
-                JudgedReply::unsent(Status::UpstreamDown, "no_connection", Refusal::UpstreamDown)
-            }
+            NotSent::Connect(_) => ClassifiedResponse::unsent(
+                Status::UpstreamDown,
+                "no_connection",
+                Refusal::UpstreamDown,
+            ),
             NotSent::HandedBack { .. } => lacks("no_connection", "it closes every connection"),
             NotSent::NoSigningKey => not_sent("no_signing_key", Refusal::NoSigningKey),
             NotSent::NoStream => lacks("no_stream", "it does not open an event stream"),
             NotSent::NoToken(why) => not_sent("no_token", Refusal::NoToken(why.clone())),
-            NotSent::Program(_) => not_sent("program", Refusal::UpstreamDown),
+            NotSent::Stdio(_) => not_sent("program", Refusal::UpstreamDown),
             NotSent::Secret(_) => lacks(
                 "no_credential",
                 "the gateway is missing a credential for it",
@@ -524,13 +545,14 @@ impl<'a> Exchange<'a> {
 }
 
 impl<'a> Cancellable<'a> {
-    fn new(gate: &'a Gate, key: RequestKey) -> Self {
+    fn new(gateway: &'a Gateway, key: RequestKey) -> Self {
         let called_off = CancellationToken::new();
-        gate.sessions
+        gateway
+            .sessions
             .called_off
             .put(key.clone(), called_off.clone());
         Self {
-            gate,
+            gateway,
             key,
             called_off,
         }
@@ -540,54 +562,22 @@ impl<'a> Cancellable<'a> {
 impl Drop for Cancellable<'_> {
     /// Only cleanup: the oldest entries are evicted anyway.
     fn drop(&mut self) {
-        drop(self.gate.sessions.called_off.take(&self.key));
+        drop(self.gateway.sessions.called_off.take(&self.key));
     }
 }
 
 /// Handles a legacy-era cancellation of a request in the same session. The server should no longer
 /// respond, but gets a short grace period in case it already has.
-pub(super) fn call_off(gate: &Arc<Gate>, grant: &Grant, session: Option<&Session>, id: &Id) {
+pub(super) fn call_off(gateway: &Arc<Gateway>, grant: &Grant, session: Option<&Session>, id: &Id) {
     // Without a session, neither the gateway nor the server can tell whose request this ID means.
     let key = session.map(|session| RequestKey::new(grant.id, session, id.meaning()));
-    let Some(called_off) = key.and_then(|key| gate.sessions.called_off.take(&key)) else {
+    let Some(called_off) = key.and_then(|key| gateway.sessions.called_off.take(&key)) else {
         return;
     };
-    let cut = gate.health.cut.clone();
-    gate.tasks.spawn(async move {
+    let cut = gateway.health.cut.clone();
+    gateway.tasks.spawn(async move {
         let moment = tokio::time::sleep(CANCEL_WAIT);
         cut.run_until_cancelled(moment).await.unwrap_or_default();
         called_off.cancel();
     });
-}
-
-/// The protocol version that the server chose in its response to `initialize`.
-pub(super) fn negotiated(answer: &[u8]) -> Option<String> {
-    /// No other field is parsed, because a server's instructions may not be valid text.
-    #[derive(Deserialize)]
-    struct Initialized {
-        result: Settled,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Settled {
-        protocol_version: String,
-    }
-    let answer: Initialized = serde_json::from_slice(answer).ok()?;
-    Some(answer.result.protocol_version)
-}
-
-/// The body's content encoding, sanitized for display. `None` if it is not encoded.
-fn encoding(headers: &HeaderMap) -> Option<String> {
-    let value = headers.get(CONTENT_ENCODING)?.as_bytes();
-    let named = String::from_utf8_lossy(value).trim().to_ascii_lowercase();
-    let is_plain = named.is_empty() || named == "identity";
-    (!is_plain).then(|| upstream_error::word(&named))
-}
-
-/// Strips a byte order mark, which some servers send and many JSON parsers reject.
-fn without_mark(body: Bytes) -> Bytes {
-    match body.strip_prefix(b"\xef\xbb\xbf") {
-        Some(rest) => body.slice_ref(rest),
-        None => body,
-    }
 }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use tollbook_mcp::methods::{LISTEN, TOOLS_LIST};
 use tollbook_mcp::{sse, with_changing_tools};
 use tollbook_policy::json::{Kind, Value};
-use tollbook_policy::{Cause, MethodVerdict, Policy};
+use tollbook_policy::{Cause, MethodDecision, Policy};
 
 use super::exchange::Exchange;
 use crate::call::Call;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
 
 /// A kind of list that a policy can affect.
@@ -48,39 +48,39 @@ pub(super) struct Subscriptions {
 
 impl Subscriptions {
     /// Reads the subscriptions of `call`. A GET subscribes to all lists.
-    pub(super) fn by(gate: &Gate, grant: &Grant, call: &Call) -> Self {
+    pub(super) fn by(gateway: &Gateway, grant: &Grant, call: &Call) -> Self {
         let message = call.message();
-        let wants = |list: &&ListKind| message.is_none_or(|m| m.is_to_hear_of(list.wanted));
+        let wants = |list: &&ListKind| message.is_none_or(|m| m.subscribes_to(list.wanted));
         Self {
             lists: LISTS.iter().filter(wants).collect(),
-            decisions: decisions(gate, grant),
+            decisions: decisions(gateway, grant),
         }
     }
 
     /// The last events to send if the stream must end because the grant, its policy or the accepted
     /// tools have changed since it opened. `None` if nothing has changed.
     pub(super) async fn since(&self, exchange: &Exchange<'_>) -> Option<Vec<u8>> {
-        let gate = exchange.gate;
-        let Ok(grant) = grants::refresh(&gate.replica, exchange.grant) else {
+        let gateway = exchange.gateway;
+        let Ok(grant) = grants::refresh(&gateway.replica, exchange.grant) else {
             return Some(Vec::new());
         };
         // A client that only listens never refreshes its token, so check its account here.
         if let Some((under, until)) = grant.sign_in()
-            && until <= gate.replica.now()
-            && !gate.servers.broker.confirm(under.id).await
+            && until <= gateway.replica.now()
+            && !gateway.servers.broker.confirm(under.id).await
         {
             return Some(Vec::new());
         }
-        let Ok(now) = gate.policies.in_force(&grant).await else {
+        let Ok(now) = gateway.policies.active_policy(&grant).await else {
             return Some(Vec::new());
         };
         let (before, now) = (exchange.policy(), now.as_ref().map(|(_, policy)| policy));
         let digest = |policy: Option<&Arc<Policy>>| policy.map(|policy| policy.digest());
-        if digest(before) == digest(now) && self.decisions == decisions(gate, &grant) {
+        if digest(before) == digest(now) && self.decisions == decisions(gateway, &grant) {
             return None;
         }
         let shows = |policy: Option<&Arc<Policy>>, list: &ListKind| {
-            policy.is_some_and(|p| matches!(p.method(list.method), MethodVerdict::Allow(_)))
+            policy.is_some_and(|p| matches!(p.method(list.method), MethodDecision::Allow(_)))
         };
         let differs = |list: &&&ListKind| {
             list.method == TOOLS_LIST || shows(before, list) != shows(now, list)
@@ -104,12 +104,12 @@ fn is_silent(policy: &Policy) -> bool {
     let verdict = policy.method(LISTEN);
     matches!(
         verdict,
-        MethodVerdict::Deny(Cause::Method { listed: false })
+        MethodDecision::Deny(Cause::Method { listed: false })
     )
 }
 
 /// Whether a listen request opens an unrecorded stream that carries only list change notifications.
-pub(crate) async fn opens_notices(gate: &Gate, grant: &Grant, call: &Call) -> bool {
+pub(crate) async fn opens_notices(gateway: &Gateway, grant: &Grant, call: &Call) -> bool {
     let is_list = |key: Value<'_>| LISTS.iter().any(|list| key.is_str(list.wanted));
     let wants_only_lists = call.message().is_none_or(|message| {
         let wanted = message.params().and_then(|all| all.get("notifications"));
@@ -119,7 +119,7 @@ pub(crate) async fn opens_notices(gate: &Gate, grant: &Grant, call: &Call) -> bo
                 .flat_map(Value::entries)
                 .all(|(key, value)| is_list(key) && value.kind() == Kind::Bool)
     });
-    let policy = gate.policies.in_force(grant).await.ok().flatten();
+    let policy = gateway.policies.active_policy(grant).await.ok().flatten();
     wants_only_lists && policy.is_some_and(|(_, policy)| is_silent(&policy))
 }
 
@@ -140,7 +140,8 @@ fn notice(exchange: &Exchange<'_>, method: &str) -> String {
     format!(r#"{{"jsonrpc":"2.0","method":"{method}"{params}}}"#)
 }
 
-fn decisions(gate: &Gate, grant: &Grant) -> u64 {
-    gate.replica
+fn decisions(gateway: &Gateway, grant: &Grant) -> u64 {
+    gateway
+        .replica
         .read(|state| state.inventory(grant.server).decisions)
 }

@@ -8,26 +8,26 @@ use http::StatusCode;
 use http_body_util::BodyExt as _;
 
 use tollbook_mcp::inspect::{RpcResponse, ServerMessage, inspect};
-use tollbook_mcp::methods::{LISTEN, is_task_news};
-use tollbook_mcp::sse::{Event, Splitter, frame, one_reading, without_comments};
+use tollbook_mcp::methods::{LISTEN, is_task_notification};
+use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, frame, without_comments};
 use tollbook_mcp::{Id, reply};
 use tollbook_state::command::Status;
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
 
-use super::classify::{JudgedReply, as_event, judge_ending, judge_whole};
-use super::exchange::{Came, Exchange, ReplyHead};
+use super::classify::{ClassifiedResponse, as_event, classify_buffered, classify_ending};
+use super::exchange::{Exchange, ReceivedResponse, ReplyHead};
 use super::list_changed::{Subscriptions, own_notice};
 use super::stream::{Ending, EventAction};
 use super::{results, tasks};
 use crate::answer::refusal::Refusal;
-use crate::answer::reply::{Answer, Reply};
+use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::Call;
 use crate::commitments::ReplyEvidence;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::Grant;
-use crate::record::ledger::{Ended, Handed};
-use crate::sessions::resumable::{Debt, LateAnswerUse};
+use crate::record::ledger::{CallOutcome, IssuedHandles};
+use crate::sessions::resumable::{LateAnswerUse, ResumableCall};
 
 /// How often an open stream checks whether its grant or policy has changed.
 const CHECKED_EVERY: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
 
 /// The result of opening a stream: the stream, or the response that came instead.
 pub(crate) struct OpenedStream<'a> {
-    pub(crate) outcome: Ended,
+    pub(crate) outcome: CallOutcome,
     /// The list changes to announce when the policy changes.
     wanted: Subscriptions,
     came: StreamOrReply<'a>,
@@ -53,48 +53,48 @@ enum StreamOrReply<'a> {
 
 /// Requests the stream, and waits until the server has opened it.
 pub(crate) async fn open<'a>(
-    gate: &'a Arc<Gate>,
+    gateway: &'a Arc<Gateway>,
     grant: &'a Grant,
     send_by: Moment,
     call: Call,
-    answer: &Answer,
+    answer: &ResponseSender,
 ) -> OpenedStream<'a> {
-    let began = gate.clock.moment();
-    let wanted = Subscriptions::by(gate, grant, &call);
-    let mut exchange = Exchange::new(gate, grant, &call).await;
+    let began = gateway.clock.moment();
+    let wanted = Subscriptions::by(gateway, grant, &call);
+    let mut exchange = Exchange::new(gateway, grant, &call).await;
     if let Some(debt) = call.rest_of() {
         exchange.go_on(debt).await;
     }
     let sent = exchange.send(call, send_by, answer).await;
     let credentials = exchange.sent.credentials.lock().clone();
     let (status, never_reached, cause, came) = match sent {
-        Err(judged) => (
-            judged.status,
-            judged.never_reached,
-            judged.cause,
-            StreamOrReply::Not(judged.reply),
+        Err(classified) => (
+            classified.status,
+            classified.never_reached,
+            classified.cause,
+            StreamOrReply::Not(classified.reply),
         ),
-        Ok(Came::Whole { head, body }) => {
-            let judged = judge_whole(&exchange, head.reply, &body);
+        Ok(ReceivedResponse::Whole { head, body }) => {
+            let classified = classify_buffered(&exchange, head.reply, &body);
             (
-                judged.status,
+                classified.status,
                 false,
-                judged.cause,
-                StreamOrReply::Not(judged.reply),
+                classified.cause,
+                StreamOrReply::Not(classified.reply),
             )
         }
-        Ok(Came::Stream { head, body }) => {
+        Ok(ReceivedResponse::Stream { head, body }) => {
             let stream = StreamOrReply::Stream(Box::new(exchange), head, body);
             (Status::Ok, false, None, stream)
         }
     };
-    let outcome = Ended {
+    let outcome = CallOutcome {
         status,
         never_reached,
         cause,
         bytes: 0,
-        duration_us: gate.clock.moment().micros_since(began),
-        handed: Handed::default(),
+        duration_us: gateway.clock.moment().micros_since(began),
+        handed: IssuedHandles::default(),
         evidence: ReplyEvidence::default(),
         credentials,
     };
@@ -107,7 +107,7 @@ pub(crate) async fn open<'a>(
 
 impl OpenedStream<'_> {
     /// Relays the server's events until the client, server or grant is gone, or the node stops.
-    pub(crate) async fn follow(self, answer: &mut Answer) -> Result<Reply, Refusal> {
+    pub(crate) async fn follow(self, answer: &mut ResponseSender) -> Result<Reply, Refusal> {
         match self.came {
             StreamOrReply::Not(reply) => reply,
             StreamOrReply::Stream(exchange, head, body) => {
@@ -123,17 +123,17 @@ impl OpenedStream<'_> {
 async fn follow(
     exchange: &Exchange<'_>,
     mut body: ReplyBody,
-    answer: &Answer,
+    answer: &ResponseSender,
     wanted: &Subscriptions,
 ) {
-    let gate = exchange.gate;
-    let mut splitter = Splitter::new(gate.limits.answer_event_bytes());
+    let gateway = exchange.gateway;
+    let mut splitter = Splitter::new(gateway.limits.answer_event_bytes());
     let mut looks = tokio::time::interval(CHECKED_EVERY);
     loop {
         let next = tokio::select! {
             next = body.frame() => next,
             () = answer.gone() => return,
-            () = gate.health.stopping.cancelled() => return,
+            () = gateway.health.stopping.cancelled() => return,
             () = exchange.moved() => return,
             _ = looks.tick() => {
                 // A changed policy ends the stream. The client may open a new one.
@@ -142,7 +142,7 @@ async fn follow(
                     return;
                 }
                 // A resumed call's response must arrive within the call's maximum duration.
-                let left = exchange.deadline_max.left(gate.clock.moment());
+                let left = exchange.deadline_max.left(gateway.clock.moment());
                 if exchange.follows.is_some() && left.is_zero() {
                     return;
                 }
@@ -164,10 +164,10 @@ async fn follow(
         }
         for event in exchange.inspected(events, true).await {
             let id = event.id.clone().filter(|id| !id.is_empty());
-            let (raw, is_last) = match judge(exchange, event) {
+            let (raw, is_last) = match evaluate(exchange, event) {
                 ServerEvent::Pass(raw) => (raw, false),
                 ServerEvent::Drop => continue,
-                ServerEvent::Task(event) => match tasks::judge(exchange, event).await {
+                ServerEvent::Task(event) => match tasks::evaluate(exchange, event).await {
                     EventAction::Pass(raw) | EventAction::Report(raw) => (raw, false),
                     EventAction::Drop
                     | EventAction::End(..)
@@ -202,17 +202,17 @@ fn without_listening(exchange: &Exchange<'_>, mut event: Event) -> Option<Event>
         return Some(results::holding(event, notice.into_bytes()));
     }
     let is_of_call = exchange.follows.is_some() && OF_A_CALL.contains(&&*method);
-    (is_of_call || is_task_news(&method) || method == ACKNOWLEDGED).then_some(event)
+    (is_of_call || is_task_notification(&method) || method == ACKNOWLEDGED).then_some(event)
 }
 
 /// Sends events with a timeout, so that a stalled client cannot hold its call slot forever. Returns
 /// false if the client is gone or stalled.
-async fn pass(exchange: &Exchange<'_>, answer: &Answer, raw: Vec<u8>) -> bool {
+async fn pass(exchange: &Exchange<'_>, answer: &ResponseSender, raw: Vec<u8>) -> bool {
     if raw.is_empty() {
         return true;
     }
     let passed = answer.chunk(raw.into());
-    tokio::time::timeout(exchange.gate.deadlines().body, passed).await == Ok(true)
+    tokio::time::timeout(exchange.gateway.deadlines().body, passed).await == Ok(true)
 }
 
 /// The classification of an event on a server's notification stream.
@@ -220,19 +220,21 @@ enum ServerEvent {
     Pass(Vec<u8>),
     Drop,
     /// The response to a resumable call.
-    Owed(Event, RpcResponse, Arc<Debt>),
+    Owed(Event, RpcResponse, Arc<ResumableCall>),
     /// A task status notification.
     Task(Event),
 }
 
-fn judge(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
-    event.raw = one_reading(event.raw);
+fn evaluate(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
+    event.raw = escape_extra_line_breaks(event.raw);
     // A comment, or a priming event.
     let Some(data) = event.data.as_deref().filter(|data| !data.is_empty()) else {
         return ServerEvent::Pass(event.raw);
     };
     match inspect(data) {
-        ServerMessage::Notification { method } if is_task_news(&method) => ServerEvent::Task(event),
+        ServerMessage::Notification { method } if is_task_notification(&method) => {
+            ServerEvent::Task(event)
+        }
         ServerMessage::Notification { .. } => ServerEvent::Pass(event.raw),
         ServerMessage::Request { id, method } => {
             if exchange.lets_through(&method) && exchange.remember(&id) {
@@ -261,12 +263,12 @@ fn judge(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
 
 /// The event for a response that needs no new record.
 fn event_of(ending: Ending) -> Vec<u8> {
-    let reply = judge_ending(as_event(ending)).reply;
+    let reply = classify_ending(as_event(ending)).reply;
     reply.map(|reply| reply.body.into()).unwrap_or_default()
 }
 
-fn debt_of(exchange: &Exchange<'_>, id: &Id) -> Option<Arc<Debt>> {
-    let owed = &exchange.gate.sessions.owed;
+fn debt_of(exchange: &Exchange<'_>, id: &Id) -> Option<Arc<ResumableCall>> {
+    let owed = &exchange.gateway.sessions.owed;
     owed.of(exchange.grant.id, exchange.session()?, id)
 }
 
@@ -276,14 +278,14 @@ async fn owed(
     exchange: &Exchange<'_>,
     mut event: Event,
     answer: RpcResponse,
-    debt: &Debt,
+    debt: &ResumableCall,
 ) -> Option<Vec<u8>> {
     let due = debt.due(event.data.as_deref().unwrap_or_default())?;
     let id = answer.id.clone()?;
     let (key, position) = (debt.committer.as_ref(), debt.position.as_ref());
     let evidence = if let Some(inspector) = &debt.inspector {
         let came = event.data.clone().unwrap_or_default().into();
-        let delivered = results::deliver(exchange.gate, inspector, came, key, position).await;
+        let delivered = results::deliver(exchange.gateway, inspector, came, key, position).await;
         event = results::holding(event, delivered.message.into());
         delivered.evidence
     } else {
@@ -304,29 +306,29 @@ async fn owed(
 async fn late(
     exchange: &Exchange<'_>,
     id: &Id,
-    debt: &Debt,
+    debt: &ResumableCall,
     (ending, bytes): (Ending, u64),
 ) -> Vec<u8> {
-    let gate = exchange.gate;
-    let JudgedReply {
+    let gateway = exchange.gateway;
+    let ClassifiedResponse {
         status,
         cause,
         handed,
         evidence,
         reply,
         ..
-    } = judge_ending(as_event(ending));
-    let mut ended = Ended {
+    } = classify_ending(as_event(ending));
+    let mut ended = CallOutcome {
         status,
         never_reached: false,
         cause,
         bytes,
-        duration_us: gate.clock.moment().micros_since(debt.began),
+        duration_us: gateway.clock.moment().micros_since(debt.began),
         handed,
         evidence,
         credentials: exchange.sent.credentials.lock().clone(),
     };
-    let recorded = gate
+    let recorded = gateway
         .ledger
         .record_late(
             exchange.grant,

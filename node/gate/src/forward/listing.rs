@@ -12,16 +12,16 @@ use tollbook_mcp::list::{self, ListEntry, ListReply};
 use tollbook_mcp::{Message, sse};
 use tollbook_policy::Policy;
 use tollbook_state::command::PolicyDigest;
-use tollbook_upstream::headers::Forms;
+use tollbook_upstream::headers::AcceptedFormats;
 
-use super::classify::{form, judge_whole};
-use super::exchange::{Came, Exchange};
-use super::stream::{self, Gathered};
+use super::classify::{classify_buffered, form};
+use super::exchange::{Exchange, ReceivedResponse};
+use super::stream::{self, BufferedStream};
 use super::{get_credentials, unrecorded};
 use crate::answer::refusal::Refusal;
-use crate::answer::reply::{Answer, Reply};
+use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::Call;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inventory::{self, ComparedList, PageExtent};
 use crate::record::ledger::Listed;
@@ -30,36 +30,36 @@ use crate::record::ledger::Listed;
 /// the audit log, the response to send once that is recorded, and whether the gateway should poll
 /// the server for its own list.
 pub(crate) async fn list(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     call: Call,
 ) -> Result<(Listed, Reply, bool), Refusal> {
-    gate.health.check_quorum()?;
-    let in_force = gate.policies.in_force(grant).await?;
-    get_credentials(gate, grant).await?;
-    let send_by = gate.clock.moment().after(gate.deadlines().admit);
-    let exchange = Exchange::new(gate, grant, &call).await;
+    gateway.health.check_quorum()?;
+    let active_policy = gateway.policies.active_policy(grant).await?;
+    get_credentials(gateway, grant).await?;
+    let send_by = gateway.clock.moment().after(gateway.deadlines().admit);
+    let exchange = Exchange::new(gateway, grant, &call).await;
     let from_first = call.message().and_then(Message::params);
     let from_first = from_first.is_none_or(|params| params.get("cursor").is_none());
     // A list is buffered in full, so no response is streamed before it.
-    let (unused, _pending) = Answer::pair();
+    let (unused, _pending) = ResponseSender::pair();
     let came = exchange.send(call, send_by, &unused).await;
-    let came = came.map_err(|judged| unrecorded(judged.refusal()))?;
-    let policy = in_force.as_ref().map(|(_, policy)| policy.as_ref());
+    let came = came.map_err(|evaluated| unrecorded(evaluated.refusal()))?;
+    let policy = active_policy.as_ref().map(|(_, policy)| policy.as_ref());
     let (head, before, came) = match came {
-        Came::Whole { head, body } => {
+        ReceivedResponse::Whole { head, body } => {
             if !head.reply.status.is_success() {
                 // Forward the error, because a client of both eras uses it to fall back.
-                let digest = in_force.as_ref().map(|(digest, _)| *digest);
-                let reply = judge_whole(&exchange, head.reply, &body).reply;
+                let digest = active_policy.as_ref().map(|(digest, _)| *digest);
+                let reply = classify_buffered(&exchange, head.reply, &body).reply;
                 return Ok(unlisted(digest, reply.map_err(unrecorded)?));
             }
             (head.reply, None, Filtered::Body(body))
         }
-        Came::Stream { head, body } => {
+        ReceivedResponse::Stream { head, body } => {
             let gathered = stream::gather(&exchange, body).await;
-            let Gathered { before, last } = gathered.map_err(Refusal::UpstreamBroken)?;
-            if exchange.forms() == Forms::Json {
+            let BufferedStream { before, last } = gathered.map_err(Refusal::UpstreamBroken)?;
+            if exchange.forms() == AcceptedFormats::Json {
                 let list = Filtered::Body(last.data.unwrap_or_default().into());
                 (head.reply, None, list)
             } else {
@@ -68,14 +68,14 @@ pub(crate) async fn list(
         }
     };
     let (filtered, needs_survey) = compare_and_filter(&exchange, policy, &came, from_first).await?;
-    let digest = in_force.map(|(digest, _)| digest);
+    let digest = active_policy.map(|(digest, _)| digest);
     let page = match filtered {
         // `gather` has checked that a streamed error makes no request of the client. A buffered
         // error has yet to be checked.
         ListReply::Error { bytes } => {
             let reply = match before {
                 Some(before) => head.body([before, bytes].concat()),
-                None => judge_whole(&exchange, head, &bytes.into())
+                None => classify_buffered(&exchange, head, &bytes.into())
                     .reply
                     .map_err(unrecorded)?,
             };
@@ -127,7 +127,7 @@ async fn compare_and_filter(
         mut entries,
         needs_survey,
         ..
-    } = inventory::compare(exchange.gate, caller, definitions, extent).await?;
+    } = inventory::compare(exchange.gateway, caller, definitions, extent).await?;
     if let Some((policy, definitions)) = edits {
         edit(policy, &definitions, &mut entries);
     }
@@ -179,16 +179,16 @@ fn filter(
     let Some(id) = exchange.id() else {
         return Err(Refusal::ListUnreadable);
     };
-    let filtered = exchange.gate.readers.with_parser(|parser| match what {
+    let filtered = exchange.gateway.readers.with_parser(|parser| match what {
         Filtered::Body(body) => list::filter(parser, body.to_vec(), id, exchange.era(), shows),
         Filtered::Event(event) => {
             let filtered = list::filter_event(parser, event, id, exchange.era(), shows);
             filtered.map(|reply| match reply {
                 ListReply::Error { bytes } => ListReply::Error {
-                    bytes: sse::one_reading(bytes),
+                    bytes: sse::escape_extra_line_breaks(bytes),
                 },
                 ListReply::Tools(page) => ListReply::Tools(list::Page {
-                    bytes: sse::one_reading(page.bytes),
+                    bytes: sse::escape_extra_line_breaks(page.bytes),
                     ..page
                 }),
             })

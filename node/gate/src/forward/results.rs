@@ -5,23 +5,23 @@ use http::header::CONTENT_TYPE;
 
 use tollbook_mcp::Id;
 use tollbook_mcp::inspect::{ServerMessage, inspect};
-use tollbook_mcp::methods::is_task_news;
-use tollbook_mcp::sse::{Event, Splitter, one_reading, with_data, without_comments};
+use tollbook_mcp::methods::is_task_notification;
+use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, with_data, without_comments};
 use tollbook_policy::Delivery;
 use tollbook_state::State;
-use tollbook_state::command::{EARLY_COUNTS, Removal};
+use tollbook_state::command::{EARLY_COUNTS, FilteringExtent};
 use tollbook_upstream::headers::is_event_stream;
 
 use super::Forwarded;
 use super::exchange::Exchange;
 use crate::answer::position::Position;
-use crate::answer::refusal::{Asker, Refusal};
-use crate::answer::reply::Answer;
-use crate::answer::upstream_error::Trouble;
+use crate::answer::refusal::{Refusal, RequesterInfo};
+use crate::answer::reply::ResponseSender;
+use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::{Committer, ReplyEvidence};
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::inspect::Inspector;
-use crate::record::ledger::{Admitted, Handed};
+use crate::record::ledger::{Admitted, IssuedHandles};
 
 /// A response as its client receives it.
 pub(super) struct Delivered {
@@ -34,7 +34,12 @@ pub(super) struct Delivered {
 
 impl Forwarded {
     /// Inspects the server's response under the policy that admitted the call.
-    pub(crate) async fn inspect(&mut self, gate: &Gate, admitted: &Admitted, answer: &Answer) {
+    pub(crate) async fn inspect(
+        &mut self,
+        gateway: &Gateway,
+        admitted: &Admitted,
+        answer: &ResponseSender,
+    ) {
         let (Some(inspector), Ok(reply), true) =
             (&admitted.inspector, &mut self.reply, self.is_servers)
         else {
@@ -47,16 +52,16 @@ impl Forwarded {
             None => std::mem::take(&mut reply.body),
             Some(Some(event)) => event.data.clone().unwrap_or_default().into(),
             Some(None) => {
-                return self.reply = Err(Refusal::Unanswered(Trouble::unreadable(
+                return self.reply = Err(Refusal::Unanswered(UpstreamFailure::unreadable(
                     "a malformed event",
                 )));
             }
         };
         let (key, position) = (admitted.committer(), admitted.position());
-        let delivered = deliver(gate, inspector, came, key.as_ref(), position.as_ref()).await;
+        let delivered = deliver(gateway, inspector, came, key.as_ref(), position.as_ref()).await;
         self.outcome.evidence = delivered.evidence;
         if delivered.is_withheld {
-            self.outcome.handed = Handed::default();
+            self.outcome.handed = IssuedHandles::default();
         }
         reply.body = match event.flatten() {
             Some(event) => holding(event, delivered.message.into()).raw.into(),
@@ -66,7 +71,7 @@ impl Forwarded {
 }
 
 pub(super) async fn deliver(
-    gate: &Gate,
+    gateway: &Gateway,
     inspector: &Inspector,
     came: Bytes,
     key: Option<&Committer>,
@@ -77,12 +82,12 @@ pub(super) async fn deliver(
     let given = told.or(given);
     let message = given.as_deref().unwrap_or(&came);
     if let Some(removal) = removal {
-        gate.metrics.removed(removal);
+        gateway.metrics.removed(removal);
         inspector.note_removal(removal, key.and_then(|key| key.delivered(message)));
     }
     Delivered {
         evidence: ReplyEvidence::of(key, removal.map_or(message, |_| &came)),
-        is_withheld: removal == Some(Removal::Withheld),
+        is_withheld: removal == Some(FilteringExtent::Withheld),
         message: given.map_or(came, Bytes::from),
     }
 }
@@ -98,7 +103,7 @@ pub(super) async fn of_event(inspector: &Inspector, event: Event) -> Option<Even
 
 pub(super) fn holding(mut event: Event, message: Vec<u8>) -> Event {
     if event.data.as_ref() != Some(&message) {
-        event.raw = one_reading(with_data(&event, &message));
+        event.raw = escape_extra_line_breaks(with_data(&event, &message));
         event.data = Some(message);
     }
     event
@@ -121,15 +126,15 @@ impl Exchange<'_> {
 
     async fn inspect_all(&self, events: Vec<Event>, is_delivered: bool) -> Vec<Event> {
         let of_all = self.policy().filter(|_| self.inspector.is_none());
-        let of_all = of_all.and_then(|policy| Inspector::new(policy, None, Asker::UNREAD));
+        let of_all = of_all.and_then(|policy| Inspector::new(policy, None, RequesterInfo::UNREAD));
         let inspector = self.inspector.as_deref().or(of_all.as_ref());
-        let mut judged = Vec::with_capacity(events.len());
+        let mut evaluated = Vec::with_capacity(events.len());
         for mut event in events {
             if inspector.is_some() {
                 event.raw = without_comments(&event.raw);
             }
             let (method, id) = match event.data.as_deref().map(inspect) {
-                Some(ServerMessage::Notification { method }) if !is_task_news(&method) => {
+                Some(ServerMessage::Notification { method }) if !is_task_notification(&method) => {
                     (method, None)
                 }
                 Some(ServerMessage::Request { id, method }) if self.lets_through(&method) => {
@@ -141,12 +146,12 @@ impl Exchange<'_> {
                         Some(message) => holding(event, message),
                         None => event,
                     };
-                    judged.push((Some(event), None));
+                    evaluated.push((Some(event), None));
                     continue;
                 }
                 // Late responses and task notifications are inspected where they are recorded.
                 Some(_) | None => {
-                    judged.push((Some(event), None));
+                    evaluated.push((Some(event), None));
                     continue;
                 }
             };
@@ -155,7 +160,7 @@ impl Exchange<'_> {
                 Some(inspector) => of_event(inspector, event).await,
                 None => Some(event),
             };
-            judged.push((event, Some((method, id))));
+            evaluated.push((event, Some((method, id))));
         }
         let is_counted = self.count(inspector).await;
         let pass = |(event, own): (Option<Event>, Option<(String, Option<Id>)>)| {
@@ -165,7 +170,7 @@ impl Exchange<'_> {
             }
             event
         };
-        judged.into_iter().filter_map(pass).collect()
+        evaluated.into_iter().filter_map(pass).collect()
     }
 
     /// Counts the labelled text that the inspector has passed. If this returns false, the text must
@@ -175,11 +180,11 @@ impl Exchange<'_> {
             return true;
         };
         // During an upgrade, a call's events are counted with its outcome, and all others dropped.
-        let is_known = self.gate.replica.read(State::version) >= EARLY_COUNTS;
+        let is_known = self.gateway.replica.read(State::version) >= EARLY_COUNTS;
         if !is_known && self.inspector.is_some() {
             return true;
         }
-        let (ledger, bytes) = (&self.gate.ledger, inspector.take_uncounted());
+        let (ledger, bytes) = (&self.gateway.ledger, inspector.take_uncounted());
         let count = || ledger.record_seen(self.grant, inspector.labels.clone(), bytes);
         bytes == 0 || (is_known && count().await.is_ok())
     }
@@ -187,7 +192,9 @@ impl Exchange<'_> {
     /// The filtered response to a request that is not a call, if the rules of `*` change it.
     pub(super) fn described(&self, response: &[u8]) -> Option<Vec<u8>> {
         let policy = self.policy().filter(|_| !self.is_of_call)?;
-        policy.describing_response(response).map(String::into_bytes)
+        policy
+            .filter_unrecorded_response(response)
+            .map(String::into_bytes)
     }
 
     /// Whether a notification might escape the rules of its own tool. A log or progress

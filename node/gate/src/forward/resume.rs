@@ -6,14 +6,14 @@ use tollbook_upstream::clock::Moment;
 
 use super::exchange::Exchange;
 use crate::record::ledger::Admitted;
-use crate::sessions::resumable::Debt;
+use crate::sessions::resumable::ResumableCall;
 
 impl Exchange<'_> {
     /// Makes an admitted call's stream resumable. Without a session, no client can resume it.
     pub(super) fn owe(&mut self, admitted: &Admitted, began: Moment) {
         if self.session().is_some() {
             let (key, position) = (admitted.committer(), admitted.position());
-            let debt = Debt::new(
+            let debt = ResumableCall::new(
                 admitted.call(),
                 began,
                 key,
@@ -25,9 +25,9 @@ impl Exchange<'_> {
     }
 
     /// Takes over the stream of a call whose client has reconnected.
-    pub(super) async fn go_on(&mut self, debt: Arc<Debt>) {
+    pub(super) async fn go_on(&mut self, debt: Arc<ResumableCall>) {
         (self.is_of_call, self.inspector) = (true, debt.inspector.clone());
-        self.follows = Some(debt.take_over(self.gate.deadlines().admit).await);
+        self.follows = Some(debt.take_over(self.gateway.deadlines().admit).await);
     }
 
     /// Remembers the ID of a delivered event, from which the client may resume.
@@ -35,13 +35,13 @@ impl Exchange<'_> {
         let Some((follows, session)) = self.follows.as_ref().zip(self.session()) else {
             return;
         };
-        let owed = &self.gate.sessions.owed;
+        let owed = &self.gateway.sessions.owed;
         owed.note(self.grant.id, session, self.id(), event, &follows.debt);
     }
 
     /// Whether the client reconnects by itself when its stream ends without the response. The
     /// protocol tells it to since 2025-11-25.
-    pub(super) fn is_come_back_to(&self) -> bool {
+    pub(super) fn client_resumes(&self) -> bool {
         let session = self.session().filter(|_| self.follows.is_some());
         session.is_some_and(|session| session.protocol.as_str() >= "2025-11-25")
     }

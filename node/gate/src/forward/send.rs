@@ -6,27 +6,27 @@ use std::time::Duration;
 use http::header::AUTHORIZATION;
 use uuid::Uuid;
 
-use tollbook_policy::{MethodVerdict, Policy};
-use tollbook_state::GATE_ACTOR;
+use tollbook_policy::{MethodDecision, Policy};
+use tollbook_state::GATEWAY_ACTOR;
 use tollbook_state::command::CallId;
 use tollbook_upstream::assertion::Assertion;
 use tollbook_upstream::clock::Moment;
-use tollbook_upstream::routes::{OnItsWay, Route, RouteError};
+use tollbook_upstream::routes::{InFlightRequest, Route, RouteError};
 use tollbook_upstream::secret::{SentCredentials, StoredCredential};
-use tollbook_upstream::stdio::MayAsk;
+use tollbook_upstream::stdio::ServerRequestFilter;
 use tollbook_upstream::{NotSent, Outgoing};
 
 use crate::answer::refusal::Refusal;
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::Grant;
 
-pub(super) fn route(gate: &Gate, grant: &Grant) -> Result<Arc<Route>, RouteError> {
-    gate.servers.route(grant.holder(), &grant.upstream)
+pub(super) fn route(gateway: &Gateway, grant: &Grant) -> Result<Arc<Route>, RouteError> {
+    gateway.servers.route(grant.holder(), &grant.upstream)
 }
 
 /// Adds the server's OAuth token to a request, and returns it. `None` if the server uses no OAuth.
 pub(super) fn authorize(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
     outgoing: &mut Outgoing,
 ) -> Result<Option<StoredCredential>, NotSent> {
@@ -34,7 +34,7 @@ pub(super) fn authorize(
         return Ok(None);
     }
     let url = grant.upstream.url().unwrap_or_default();
-    let bearer = gate
+    let bearer = gateway
         .servers
         .broker
         .bearer(grant.id, url)
@@ -45,14 +45,14 @@ pub(super) fn authorize(
 
 /// Adds the assertion. `record` has the call's ID and the index of its intent record.
 async fn sign(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
     outgoing: &mut Outgoing,
     record: Option<(CallId, u64)>,
 ) -> Option<()> {
-    let (signer, url) = (gate.signer(), grant.upstream.url()?);
+    let (signer, url) = (gateway.signer(), grant.upstream.url()?);
     let key = signer.active().await?;
-    let names = gate.replica.read(|state| {
+    let names = gateway.replica.read(|state| {
         let stored = state.token_holder(state.grant(&grant.id).filter(|_| !grant.is_own())?);
         Some((stored.label.clone(), stored.owner.clone()))
     });
@@ -62,7 +62,7 @@ async fn sign(
         iss: &signer.issuer,
         aud: url.split('?').next()?,
         sub: if grant.is_own() {
-            GATE_ACTOR
+            GATEWAY_ACTOR
         } else {
             str::from_utf8(&grant.id.0).ok()?
         },
@@ -76,57 +76,61 @@ async fn sign(
 }
 
 pub(super) async fn send(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
     route: &Route,
     (mut outgoing, record): (Outgoing, Option<(CallId, u64)>),
     send_by: Moment,
     carried: &mut SentCredentials,
-) -> Result<OnItsWay, NotSent> {
+) -> Result<InFlightRequest, NotSent> {
     if grant.upstream.signs_requests() {
-        let signed = Box::pin(sign(gate, grant, &mut outgoing, record)).await;
+        let signed = Box::pin(sign(gateway, grant, &mut outgoing, record)).await;
         signed.ok_or(NotSent::NoSigningKey)?;
     }
     let may_ask = if route.is_kept() {
         // Use the current policy. Without one that compiles, the server may request nothing.
-        let policy = gate.policies.in_force(grant).await.ok().flatten();
-        policy.map_or_else(MayAsk::nothing, |(_, policy)| may_ask(policy))
+        let policy = gateway.policies.active_policy(grant).await.ok().flatten();
+        policy.map_or_else(ServerRequestFilter::nothing, |(_, policy)| may_ask(policy))
     } else {
-        MayAsk::nothing()
+        ServerRequestFilter::nothing()
     };
     let holder = (grant.holder(), may_ask);
-    let sent = gate.servers.send(route, holder, outgoing, send_by, carried);
+    let sent = gateway
+        .servers
+        .send(route, holder, outgoing, send_by, carried);
     sent.await
 }
 
 /// Rejects a call whose server needs a credential or a token that is not available. Returns the
 /// time spent waiting for a token issuer.
-pub(crate) async fn get_credentials(gate: &Gate, grant: &Grant) -> Result<Duration, Refusal> {
+pub(crate) async fn get_credentials(gateway: &Gateway, grant: &Grant) -> Result<Duration, Refusal> {
     let mut waited = Duration::ZERO;
     // An invalid server definition is reported when the call is sent.
-    let Ok(route) = route(gate, grant) else {
+    let Ok(route) = route(gateway, grant) else {
         return Ok(waited);
     };
     let audiences: Vec<&str> = route.audiences().collect();
     if grant.is_connected || !audiences.is_empty() {
-        let began = gate.clock.moment();
-        let prepared = gate.servers.broker.prepare(grant.id, audiences);
+        let began = gateway.clock.moment();
+        let prepared = gateway.servers.broker.prepare(grant.id, audiences);
         prepared.await.map_err(Refusal::NoToken)?;
-        waited = gate.clock.moment().left(began);
+        waited = gateway.clock.moment().left(began);
     }
-    if let Err(error) = gate.servers.check_kept(&route, &grant.id) {
+    if let Err(error) = gateway.servers.check_stored_credentials(&route, &grant.id) {
         let server = Uuid::from_bytes(grant.server.0);
         tracing::warn!(%error, %server, "cannot call a server");
         return Err(Refusal::NoCredential);
     }
     if grant.upstream.signs_requests() {
-        Box::pin(gate.signer().active())
+        Box::pin(gateway.signer().active())
             .await
             .ok_or(Refusal::NoSigningKey)?;
     }
     Ok(waited)
 }
 
-fn may_ask(policy: Arc<Policy>) -> MayAsk {
-    MayAsk::by(move |method| matches!(policy.server_request(method), MethodVerdict::Allow(_)))
+fn may_ask(policy: Arc<Policy>) -> ServerRequestFilter {
+    ServerRequestFilter::by(move |method| {
+        matches!(policy.server_request(method), MethodDecision::Allow(_))
+    })
 }

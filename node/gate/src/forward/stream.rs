@@ -6,17 +6,17 @@ use http_body_util::BodyExt;
 
 use tollbook_mcp::Era;
 use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
-use tollbook_mcp::methods::is_task_news;
-use tollbook_mcp::sse::{Event, Splitter, SseError, one_reading};
+use tollbook_mcp::methods::is_task_notification;
+use tollbook_mcp::sse::{Event, Splitter, SseError, escape_extra_line_breaks};
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
-use tollbook_upstream::headers::Forms;
+use tollbook_upstream::headers::AcceptedFormats;
 
-use super::classify::{OF_ANOTHER, what};
+use super::classify::{MISMATCHED_RESPONSE, what};
 use super::exchange::Exchange;
 use super::tasks;
-use crate::answer::reply::{Answer, Reply};
-use crate::answer::upstream_error::{CALL_MAX, Trouble};
+use crate::answer::reply::{Reply, ResponseSender};
+use crate::answer::upstream_error::{CALL_MAX, UpstreamFailure};
 use crate::commitments::ReplyEvidence;
 
 /// The notification by which a server reports progress.
@@ -37,7 +37,7 @@ pub(super) enum Ending {
     /// The stream ended after an event ID, so the server may deliver the rest on another stream.
     Resumable,
     /// There is no response that can be forwarded.
-    Trouble(Trouble),
+    Trouble(UpstreamFailure),
     /// The client read nothing until the call's deadline passed.
     Untaken,
     /// The response makes a request of the client that the policy does not allow.
@@ -45,7 +45,7 @@ pub(super) enum Ending {
 }
 
 /// A fully buffered stream.
-pub(super) struct Gathered {
+pub(super) struct BufferedStream {
     /// The events before the final one, without the server's requests.
     pub(super) before: Vec<u8>,
     pub(super) last: Event,
@@ -69,14 +69,14 @@ pub(super) enum EventAction {
 pub(super) async fn follow(
     exchange: &Exchange<'_>,
     mut body: ReplyBody,
-    answer: &Answer,
+    answer: &ResponseSender,
 ) -> (Ending, usize) {
     let mut bytes = 0;
     let followed = follow_to_end(exchange, &mut body, answer, &mut bytes).await;
     let ending = match followed {
         Ok(ending) => {
             // Drain the body. Usually only its terminator is left.
-            body.read_on(&exchange.gate.tasks);
+            body.read_on(&exchange.gateway.tasks);
             ending
         }
         Err(Ending::Trouble(trouble)) => Ending::Trouble(exchange.note(trouble)),
@@ -89,11 +89,11 @@ pub(super) async fn follow(
 async fn follow_to_end(
     exchange: &Exchange<'_>,
     body: &mut ReplyBody,
-    answer: &Answer,
+    answer: &ResponseSender,
     bytes: &mut usize,
 ) -> Result<Ending, Ending> {
-    let mut splitter = Splitter::new(exchange.gate.limits.answer_event_bytes());
-    let takes_events = exchange.forms() != Forms::Json;
+    let mut splitter = Splitter::new(exchange.gateway.limits.answer_event_bytes());
+    let takes_events = exchange.forms() != AcceptedFormats::Json;
     let mut until = exchange.deadline;
     let (mut resumable, mut odd) = (false, None);
     loop {
@@ -101,7 +101,9 @@ async fn follow_to_end(
             Ok(Some(data)) => data,
             Ok(None) if resumable => return Err(Ending::Resumable),
             // A client that reconnects can get the rest, even after a broken connection.
-            Err(Ending::Trouble(Trouble::Cut)) if resumable && exchange.is_come_back_to() => {
+            Err(Ending::Trouble(UpstreamFailure::Cut))
+                if resumable && exchange.client_resumes() =>
+            {
                 return Err(Ending::Resumable);
             }
             Err(ending) => return Err(ending),
@@ -114,17 +116,17 @@ async fn follow_to_end(
         resumable |= events.iter().any(has_id);
         for event in exchange.inspected(events, takes_events).await {
             let id = event.id.clone().filter(|id| !id.is_empty());
-            let step = match judge(exchange, event, takes_events) {
-                EventAction::Task(event) => tasks::judge(exchange, event).await,
+            let step = match evaluate(exchange, event, takes_events) {
+                EventAction::Task(event) => tasks::evaluate(exchange, event).await,
                 step @ (EventAction::Drop
                 | EventAction::End(..)
                 | EventAction::Odd(_)
                 | EventAction::Pass(_)
                 | EventAction::Report(_)) => step,
             };
-            let now = exchange.gate.clock.moment();
+            let now = exchange.gateway.clock.moment();
             if matches!(step, EventAction::Report(_)) {
-                let again = now.after(exchange.gate.deadlines().call);
+                let again = now.after(exchange.gateway.deadlines().call);
                 until = until.max(again.min(exchange.deadline_max));
             }
             match step {
@@ -155,20 +157,24 @@ async fn follow_to_end(
     }
 }
 
-fn end(exchange: &Exchange<'_>, event: Event, answered: RpcResponse) -> Result<Ending, Trouble> {
+fn end(
+    exchange: &Exchange<'_>,
+    event: Event,
+    answered: RpcResponse,
+) -> Result<Ending, UpstreamFailure> {
     exchange.answered(event.data.as_deref().unwrap_or_default());
     let event = match &exchange.position {
         Some(position) => position.tell_in(event),
         None => event,
     };
     let message = event.data.unwrap_or_default();
-    let limit = exchange.gate.limits.reply_bytes;
+    let limit = exchange.gateway.limits.reply_bytes;
     if message.len() > limit {
         let bytes = u64::try_from(message.len()).unwrap_or(u64::MAX);
-        return Err(Trouble::too_large(limit, bytes));
+        return Err(UpstreamFailure::too_large(limit, bytes));
     }
     let evidence = exchange.commit(&message);
-    if exchange.forms() == Forms::Json {
+    if exchange.forms() == AcceptedFormats::Json {
         return Ok(exchange.end(answered, message, evidence));
     }
     Ok(exchange.end(answered, event.raw, evidence))
@@ -179,7 +185,7 @@ fn end(exchange: &Exchange<'_>, event: Event, answered: RpcResponse) -> Result<E
 pub(super) async fn gather(
     exchange: &Exchange<'_>,
     mut body: ReplyBody,
-) -> Result<Gathered, Trouble> {
+) -> Result<BufferedStream, UpstreamFailure> {
     let gathered = gather_to_end(exchange, &mut body).await;
     let gathered = gathered.map_err(|ending| match ending {
         Ending::Trouble(trouble) => exchange.note(trouble),
@@ -188,24 +194,27 @@ pub(super) async fn gather(
         | Ending::Final { .. }
         | Ending::Resumable
         | Ending::Untaken
-        | Ending::Withheld { .. } => Trouble::Ended,
+        | Ending::Withheld { .. } => UpstreamFailure::Ended,
     })?;
-    body.read_on(&exchange.gate.tasks);
+    body.read_on(&exchange.gateway.tasks);
     Ok(gathered)
 }
 
-async fn gather_to_end(exchange: &Exchange<'_>, body: &mut ReplyBody) -> Result<Gathered, Ending> {
-    let limits = &exchange.gate.limits;
-    let (nobody, _pending) = Answer::pair();
+async fn gather_to_end(
+    exchange: &Exchange<'_>,
+    body: &mut ReplyBody,
+) -> Result<BufferedStream, Ending> {
+    let limits = &exchange.gateway.limits;
+    let (unknown, _pending) = ResponseSender::pair();
     let mut splitter = Splitter::new(limits.answer_event_bytes());
     let (mut before, mut bytes, mut odd) = (Vec::new(), 0_usize, None);
-    while let Some(data) = next(exchange, body, &nobody, exchange.deadline).await? {
+    while let Some(data) = next(exchange, body, &unknown, exchange.deadline).await? {
         bytes = bytes.saturating_add(data.len());
         let events = splitter.push(&data);
         let events = events.map_err(|error| unreadable(exchange, error, bytes))?;
-        let takes_events = exchange.forms() != Forms::Json;
+        let takes_events = exchange.forms() != AcceptedFormats::Json;
         for event in exchange.inspected(events, takes_events).await {
-            match judge(exchange, event, false) {
+            match evaluate(exchange, event, false) {
                 EventAction::Pass(raw) | EventAction::Report(raw) => before.extend_from_slice(&raw),
                 EventAction::Drop | EventAction::Task(_) => {}
                 EventAction::Odd(what) => odd = Some(what),
@@ -214,7 +223,7 @@ async fn gather_to_end(exchange: &Exchange<'_>, body: &mut ReplyBody) -> Result<
                     if answered.class == ResponseClass::InputRequired
                         || exchange.denied(&answered.asks).is_some() =>
                 {
-                    let what = Trouble::unreadable("a request where none is allowed");
+                    let what = UpstreamFailure::unreadable("a request where none is allowed");
                     return Err(Ending::Trouble(what));
                 }
                 EventAction::End(last, _) => {
@@ -222,7 +231,7 @@ async fn gather_to_end(exchange: &Exchange<'_>, body: &mut ReplyBody) -> Result<
                     if size > limits.reply_bytes {
                         return Err(too_large(exchange, size));
                     }
-                    return Ok(Gathered { before, last });
+                    return Ok(BufferedStream { before, last });
                 }
             }
         }
@@ -233,25 +242,25 @@ async fn gather_to_end(exchange: &Exchange<'_>, body: &mut ReplyBody) -> Result<
     Err(Ending::Trouble(without_answer(odd)))
 }
 
-fn without_answer(odd: Option<&'static str>) -> Trouble {
-    odd.map_or(Trouble::Ended, Trouble::unreadable)
+fn without_answer(odd: Option<&'static str>) -> UpstreamFailure {
+    odd.map_or(UpstreamFailure::Ended, UpstreamFailure::unreadable)
 }
 
 /// The next bytes of the body, or `None` at its end.
 async fn next(
     exchange: &Exchange<'_>,
     body: &mut ReplyBody,
-    answer: &Answer,
+    answer: &ResponseSender,
     until: Moment,
 ) -> Result<Option<Bytes>, Ending> {
-    let gate = exchange.gate;
+    let gateway = exchange.gateway;
     loop {
-        let left = until.left(gate.clock.moment());
+        let left = until.left(gateway.clock.moment());
         let frame = tokio::select! {
             frame = tokio::time::timeout(left, body.frame()) => frame,
             () = answer.gone(), if exchange.era() == Era::Modern => return Err(Ending::Cancelled),
             () = exchange.called_off() => return Err(Ending::Cancelled),
-            () = gate.health.cut.cancelled() => return Err(Ending::Cut),
+            () = gateway.health.cut.cancelled() => return Err(Ending::Cut),
             () = exchange.moved() => return Err(Ending::Resumable),
         };
         match frame {
@@ -268,37 +277,40 @@ async fn next(
 }
 
 /// The error for the timeout that has expired.
-fn late(exchange: &Exchange<'_>, until: Moment) -> Trouble {
-    let deadlines = &exchange.gate.deadlines();
+fn late(exchange: &Exchange<'_>, until: Moment) -> UpstreamFailure {
+    let deadlines = &exchange.gateway.deadlines();
     if until == exchange.deadline_max && until != exchange.deadline {
         let (after, setting) = (deadlines.call_max, CALL_MAX);
-        return Trouble::Late { after, setting };
+        return UpstreamFailure::Late { after, setting };
     }
-    Trouble::late(deadlines.call)
+    UpstreamFailure::late(deadlines.call)
 }
 
 fn unreadable(exchange: &Exchange<'_>, error: SseError, bytes: usize) -> Ending {
     match error {
-        SseError::ByteOrderMark => {
-            Ending::Trouble(Trouble::unreadable("a byte order mark inside its stream"))
-        }
+        SseError::ByteOrderMark => Ending::Trouble(UpstreamFailure::unreadable(
+            "a byte order mark inside its stream",
+        )),
         SseError::EventTooLarge { .. } => too_large(exchange, bytes),
     }
 }
 
 fn too_large(exchange: &Exchange<'_>, bytes: usize) -> Ending {
     let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-    Ending::Trouble(Trouble::too_large(exchange.gate.limits.reply_bytes, bytes))
+    Ending::Trouble(UpstreamFailure::too_large(
+        exchange.gateway.limits.reply_bytes,
+        bytes,
+    ))
 }
 
-fn judge(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAction {
-    event.raw = one_reading(event.raw);
+fn evaluate(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAction {
+    event.raw = escape_extra_line_breaks(event.raw);
     // A priming event has an id and no message.
     let Some(data) = event.data.as_deref().filter(|data| !data.is_empty()) else {
         return EventAction::Pass(event.raw);
     };
     // Only the response may exceed `limits.event_bytes`.
-    let limit = exchange.gate.limits.event_bytes;
+    let limit = exchange.gateway.limits.event_bytes;
     let fits = event.raw.len() <= limit;
     let left_out = |what: &str| {
         let server = exchange.server();
@@ -310,7 +322,7 @@ fn judge(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventActio
         EventAction::Drop
     };
     match inspect(data) {
-        ServerMessage::Notification { method } if fits && is_task_news(&method) => {
+        ServerMessage::Notification { method } if fits && is_task_notification(&method) => {
             EventAction::Task(event)
         }
         ServerMessage::Notification { method } if fits && method == PROGRESS => {
@@ -332,7 +344,7 @@ fn judge(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventActio
         ServerMessage::Response(response) if exchange.answers(&response) => {
             EventAction::End(event, response)
         }
-        ServerMessage::Response(_) => EventAction::Odd(OF_ANOTHER),
+        ServerMessage::Response(_) => EventAction::Odd(MISMATCHED_RESPONSE),
         ServerMessage::Rubbish(rubbish) => EventAction::Odd(what(rubbish)),
     }
 }

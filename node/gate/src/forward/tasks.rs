@@ -1,10 +1,10 @@
 //! Task status notifications from servers. Such a notification carries the same data as a response
 //! to `tasks/get`, so it is evaluated, recorded and blocked in the same way.
 
-use tollbook_mcp::inspect::{TaskNews, task_news};
+use tollbook_mcp::inspect::{TaskNotification, inspect_task_notification};
 use tollbook_mcp::methods::TASKS_GET;
 use tollbook_mcp::sse::Event;
-use tollbook_state::command::{Removal, Status};
+use tollbook_state::command::{FilteringExtent, Status};
 
 use super::exchange::Exchange;
 use super::results;
@@ -13,10 +13,10 @@ use crate::answer::refusal::Refusal;
 use crate::call::handle;
 use crate::commitments::ReplyEvidence;
 use crate::read::{Listener, for_task};
-use crate::record::ledger::{Ended, Handed};
+use crate::record::ledger::{CallOutcome, IssuedHandles};
 
 /// Decides what to do with a task status notification.
-pub(super) async fn judge(exchange: &Exchange<'_>, event: Event) -> EventAction {
+pub(super) async fn evaluate(exchange: &Exchange<'_>, event: Event) -> EventAction {
     // Boxed, because the future is as large as a whole call's, and few streams need it.
     Box::pin(passed(exchange, &event))
         .await
@@ -31,7 +31,7 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
     if !exchange.opens(TASKS_GET) {
         return None;
     }
-    let Ok(TaskNews { task, answer }) = task_news(message) else {
+    let Ok(TaskNotification { task, answer }) = inspect_task_notification(message) else {
         return None;
     };
     if exchange.denied(&answer.asks).is_some() {
@@ -41,8 +41,8 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
         );
         return None;
     }
-    let gate = exchange.gate;
-    let began = gate.clock.moment();
+    let gateway = exchange.gateway;
+    let began = gateway.clock.moment();
     let listener = Listener {
         id: exchange.id(),
         era: exchange.era(),
@@ -50,12 +50,12 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
         client: exchange.caller.0.as_ref(),
         from: exchange.caller.1,
     };
-    let asked = for_task(gate, &listener, &task)?;
-    let admitted = (gate.admit)(gate, exchange.grant, vec![&asked]).await;
+    let asked = for_task(gateway, &listener, &task)?;
+    let admitted = (gateway.admit)(gateway, exchange.grant, vec![&asked]).await;
     let (grant, admitted) = match admitted.map_err(Refusal::from) {
         Ok((grant, mut admitted)) => (grant, admitted.pop()),
         Err(refusal) => {
-            gate.metrics.refused(&refusal);
+            gateway.metrics.refused(&refusal);
             return None;
         }
     };
@@ -66,24 +66,26 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
         if given.as_ref() != Some(event) {
             let removal = given
                 .as_ref()
-                .map_or(Removal::Withheld, |_| Removal::Redacted);
-            gate.metrics.removed(removal);
+                .map_or(FilteringExtent::Withheld, |_| FilteringExtent::Redacted);
+            gateway.metrics.removed(removal);
             inspector.note_removal(removal, None);
         }
     }
-    let mut outcome = Ended {
+    let mut outcome = CallOutcome {
         status: Status::Ok,
         never_reached: false,
         cause: None,
         bytes: u64::try_from(message.len()).unwrap_or(u64::MAX),
-        duration_us: gate.clock.moment().micros_since(began),
-        handed: Handed {
+        duration_us: gateway.clock.moment().micros_since(began),
+        handed: IssuedHandles {
             handles: answer.handed.iter().map(|text| handle(text)).collect(),
-            ..Handed::default()
+            ..IssuedHandles::default()
         },
         evidence: ReplyEvidence::of(admitted.committer().as_ref(), message),
         credentials: Vec::new(),
     };
-    let recorded = gate.ledger.record_outcome(&grant, admitted, &mut outcome);
+    let recorded = gateway
+        .ledger
+        .record_outcome(&grant, admitted, &mut outcome);
     recorded.await.ok().and(given).map(|given| given.raw)
 }

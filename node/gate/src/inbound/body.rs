@@ -8,10 +8,10 @@ use http::header::CONTENT_LENGTH;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 
-use tollbook_mcp::{Era, Glimpse};
+use tollbook_mcp::{Era, RequestIdScanner};
 
 use super::names_modern;
-use crate::answer::refusal::{Asker, Refusal};
+use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::Reply;
 use crate::limits::{Deadlines, Limits};
 
@@ -30,7 +30,7 @@ pub(super) struct RequestBody {
     era: Era,
     /// Searches a discarded body for the request ID. `None` if a part of the body was consumed
     /// elsewhere, because the rest alone could be mistaken for a different message.
-    glimpse: Option<Glimpse>,
+    glimpse: Option<RequestIdScanner>,
 }
 
 impl RequestBody {
@@ -42,7 +42,7 @@ impl RequestBody {
             incoming,
             declared: declared.and_then(|text| text.parse().ok()),
             era: if is_modern { Era::Modern } else { Era::Legacy },
-            glimpse: Some(Glimpse::default()),
+            glimpse: Some(RequestIdScanner::default()),
         }
     }
 
@@ -84,7 +84,7 @@ impl RequestBody {
 
     /// Finds the request's ID and era, to reject a request whose message was not parsed. Reads and
     /// discards the rest of the body. If that exceeds the size or time limit, there is no ID.
-    pub(super) async fn sender(&mut self, limits: &Limits, deadlines: &Deadlines) -> Asker {
+    pub(super) async fn sender(&mut self, limits: &Limits, deadlines: &Deadlines) -> RequesterInfo {
         let bytes_max = limits.body_bytes.saturating_mul(DROPPED);
         let is_endless = usize::try_from(self.incoming.size_hint().lower())
             .map_or(true, |declared| declared > bytes_max);
@@ -95,9 +95,9 @@ impl RequestBody {
                 let read = tokio::time::timeout(deadlines.body, read).await;
                 read.ok().flatten().unwrap_or_default()
             }
-            None => Glimpse::default(),
+            None => RequestIdScanner::default(),
         };
-        Asker {
+        RequesterInfo {
             id: glimpse.id(),
             era: self.era,
             waits: glimpse.waits(),
@@ -111,14 +111,18 @@ impl RequestBody {
         deadlines: &Deadlines,
         refusal: &Refusal,
     ) -> Reply {
-        if refusal.names_its_request() {
+        if refusal.needs_request_id() {
             refusal.reply(&self.sender(limits, deadlines).await)
         } else {
-            refusal.reply(&Asker::UNREAD)
+            refusal.reply(&RequesterInfo::UNREAD)
         }
     }
 
-    async fn drop_rest(&mut self, mut glimpse: Glimpse, bytes_max: usize) -> Option<Glimpse> {
+    async fn drop_rest(
+        &mut self,
+        mut glimpse: RequestIdScanner,
+        bytes_max: usize,
+    ) -> Option<RequestIdScanner> {
         let mut left = bytes_max;
         loop {
             let frame = tokio::time::timeout(BODY_STALLED_AFTER, self.incoming.frame()).await;

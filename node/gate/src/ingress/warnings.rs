@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 
 use tollbook_upstream::clock::Moment;
 
-use super::Door;
+use super::IngressSettings;
 use crate::answer::refusal::Refusal;
-use crate::inbound::{OwnNames, without_port};
+use crate::inbound::{AllowedNames, without_port};
 
 /// The minimum time between two warnings of the same kind.
 const NOTICE_EVERY: Duration = Duration::from_secs(60);
@@ -22,9 +22,9 @@ const REPEATED: usize = 128;
 
 /// When each kind of warning was last logged.
 #[derive(Debug, Default)]
-pub(super) struct Notices(Mutex<BTreeMap<&'static str, Moment>>);
+pub(super) struct WarningThrottle(Mutex<BTreeMap<&'static str, Moment>>);
 
-impl Notices {
+impl WarningThrottle {
     /// Whether a warning of this kind may be logged now.
     fn is_due(&self, kind: &'static str, now: Moment) -> bool {
         let mut told = self.0.lock();
@@ -37,7 +37,7 @@ impl Notices {
     }
 }
 
-impl Door {
+impl IngressSettings {
     /// Warns about a connection on which no request could be read.
     pub(crate) fn unread(&self, kind: &'static str, why: &str) {
         if self.notices.is_due(kind, self.clock.moment()) {
@@ -54,7 +54,7 @@ impl Door {
     }
 }
 
-fn why(refusal: &Refusal, head: &Parts, names: &OwnNames, base_url: &str) -> String {
+fn why(refusal: &Refusal, head: &Parts, names: &AllowedNames, base_url: &str) -> String {
     let header = |name: &HeaderName| {
         let value = head.headers.get(name);
         value.and_then(|value| value.to_str().ok()).unwrap_or("")
@@ -109,7 +109,7 @@ mod tests {
 
     fn told(refusal: &Refusal, request: http::request::Builder) -> String {
         let (head, ()) = request.body(()).unwrap().into_parts();
-        let names = OwnNames {
+        let names = AllowedNames {
             hosts: vec!["localhost".to_owned()],
             origins: Vec::new(),
             certificate: None,
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_names_the_setting_and_the_value_to_put_there() {
+    fn a_warning_names_the_setting_and_the_value_to_use() {
         let host = Request::post("/mcp/x").header("Host", "mcp.shelf.example:8443");
         let line = told(&Refusal::HostUnknown, host);
         assert!(
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stranger_sent_stays_in_its_quotes_and_short() {
+    fn untrusted_input_is_sanitized_and_truncated() {
         let host = format!("a\"]`\tb{}", "x".repeat(10_000));
         let line = told(
             &Refusal::HostUnknown,
@@ -162,8 +162,8 @@ mod tests {
     }
 
     #[test]
-    fn one_line_of_a_kind_a_minute() {
-        let (notices, now) = (Notices::default(), Clock::default().moment());
+    fn each_kind_of_warning_is_logged_once_a_minute() {
+        let (notices, now) = (WarningThrottle::default(), Clock::default().moment());
         assert!(notices.is_due("host_unknown", now));
         assert!(!notices.is_due("host_unknown", now.after(NOTICE_EVERY / 2)));
         assert!(notices.is_due("path_unknown", now.after(NOTICE_EVERY / 2)));

@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 
 use crate::answer::reply::Reply;
-use crate::inbound::OwnNames;
+use crate::inbound::AllowedNames;
 
 /// The request headers that are always allowed. A page may ask to send others too. Which of them
 /// reach a server is decided later, in the same way for all clients.
@@ -27,7 +27,7 @@ const PRIVATE_ASKED: HeaderName = HeaderName::from_static("access-control-reques
 const PRIVATE_ALLOWED: HeaderName = HeaderName::from_static("access-control-allow-private-network");
 
 /// The request's origin, if its pages may call the gateway.
-pub(crate) fn origin(headers: &HeaderMap, names: &OwnNames) -> Option<HeaderValue> {
+pub(crate) fn origin(headers: &HeaderMap, names: &AllowedNames) -> Option<HeaderValue> {
     let mut origins = headers.get_all(ORIGIN).iter();
     let origin = origins.next().filter(|_| origins.next().is_none())?;
     let is_known = origin.to_str().is_ok_and(|text| names.knows_origin(text));
@@ -35,7 +35,7 @@ pub(crate) fn origin(headers: &HeaderMap, names: &OwnNames) -> Option<HeaderValu
 }
 
 /// Whether this is a preflight request. It needs no token, unlike the request that follows.
-pub(crate) fn is_question(head: &Parts) -> bool {
+pub(crate) fn is_preflight(head: &Parts) -> bool {
     let headers = &head.headers;
     head.method == Method::OPTIONS
         && headers.contains_key(ORIGIN)

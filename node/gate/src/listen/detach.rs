@@ -64,13 +64,13 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::answer::reply::{Answer, Reply};
+    use crate::answer::reply::{Reply, ResponseSender};
 
     #[tokio::test]
     async fn a_call_whose_client_hangs_up_goes_on_to_its_end() {
         let tasks = TaskTracker::new();
         let (ran, end) = (oneshot::channel::<()>(), oneshot::channel());
-        let (answer, pending) = Answer::pair();
+        let (answer, pending) = ResponseSender::pair();
         let call = Box::pin(async move {
             drop(ran.1.await);
             answer.finish(Reply::empty(StatusCode::OK)).await;
@@ -87,7 +87,7 @@ mod tests {
     #[tokio::test]
     async fn a_call_that_panics_gives_no_answer_and_ends_nothing_else() {
         let tasks = TaskTracker::new();
-        let (answer, pending) = Answer::pair();
+        let (answer, pending) = ResponseSender::pair();
         let call = Box::pin(async move {
             let _answer = answer;
             assert!(std::hint::black_box(false), "a bug");

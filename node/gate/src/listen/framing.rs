@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_counted_whatever_stands_in_their_bodies() {
+    fn requests_are_counted_regardless_of_their_bodies() {
         let get = "\r\nGET / HTTP/1.1\nHost: a\n\n";
         let (found, framing) = twofold(&[PLAIN, CHUNKED, get, PLAIN].concat());
         assert_eq!((found, framing.heads()), (None, 4));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_is_said_in_two_ways_is_found_in_any_order_and_place() {
+    fn an_ambiguous_body_length_is_detected_in_any_order_and_position() {
         let body = "\r\n\r\n0\r\n\r\n";
         for headers in [
             "Transfer-Encoding: chunked\r\nContent-Length: 4",

@@ -19,7 +19,7 @@ const WORD: &[u8] =
     b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
 
 /// A socket that sends the 408 response before it shuts down, if the node is stopping.
-pub(super) struct Farewell<S> {
+pub(super) struct ShutdownSocket<S> {
     io: TokioIo<S>,
     stopping: CancellationToken,
     /// Whether the client already knows, because its last response had `Connection: close`.
@@ -27,7 +27,7 @@ pub(super) struct Farewell<S> {
     left: &'static [u8],
 }
 
-impl<S> Farewell<S> {
+impl<S> ShutdownSocket<S> {
     pub(super) fn new(stream: S, stopping: CancellationToken, told: Arc<AtomicBool>) -> Self {
         Self {
             io: TokioIo::new(stream),
@@ -42,7 +42,7 @@ impl<S> Farewell<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> Read for Farewell<S> {
+impl<S: AsyncRead + Unpin> Read for ShutdownSocket<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -52,7 +52,7 @@ impl<S: AsyncRead + Unpin> Read for Farewell<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> Write for Farewell<S> {
+impl<S: AsyncWrite + Unpin> Write for ShutdownSocket<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_sends_a_little_now_and_then_is_left_in_the_end() {
+    async fn lingering_ends_even_if_the_client_keeps_sending() {
         let (client, server) = duplex(1 << 10);
         let (_reader, mut writer) = split(client);
         let sends = async {

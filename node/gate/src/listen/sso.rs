@@ -18,10 +18,10 @@ use uuid::Uuid;
 use tollbook_state::Micros;
 
 use super::cors;
-use crate::answer::refusal::{self, Asker};
+use crate::answer::refusal::{self, RequesterInfo};
 use crate::answer::reply::{AnswerBody, Reply};
-use crate::gate::Gate;
-use crate::inbound::{OfPeople, RequestPath, check_head, check_host, last_segment};
+use crate::gateway::Gateway;
+use crate::inbound::{RequestPath, SsoRequest, check_head, check_host, last_segment};
 use crate::sender::{SenderFault, VerifiedProof};
 
 /// Stands for all servers in the scope `mcp:NAME`.
@@ -36,7 +36,7 @@ pub type ProofCheck =
     fn(&HeaderMap, (&Method, &str), Option<&str>, Micros) -> Result<VerifiedProof, SenderFault>;
 
 /// The settings and handlers that the SSO listener has in addition to the MCP listener's.
-pub struct PeopleDoor {
+pub struct SsoEndpoint {
     /// The listener's public URL, possibly with a path, and without a trailing slash.
     pub url: String,
     /// The authorization server.
@@ -46,16 +46,16 @@ pub struct PeopleDoor {
     pub requires_proof: bool,
 }
 
-impl fmt::Debug for PeopleDoor {
+impl fmt::Debug for SsoEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PeopleDoor({})", self.url)
     }
 }
 
-impl PeopleDoor {
+impl SsoEndpoint {
     pub(super) async fn answer(
         &self,
-        gate: &Arc<Gate>,
+        gateway: &Arc<Gateway>,
         mut request: Request<Incoming>,
         source: Option<IpAddr>,
     ) -> Response<AnswerBody> {
@@ -64,14 +64,14 @@ impl PeopleDoor {
         }
         let uri = request.uri().clone();
         let name = match RequestPath::parse(uri.path()) {
-            RequestPath::Ready => return super::ready(gate, request.method()).into(),
+            RequestPath::Ready => return super::ready(gateway, request.method()).into(),
             RequestPath::OAuth | RequestPath::Keys | RequestPath::Unknown => {
-                return self.sign_in(gate, request).await.into();
+                return self.sign_in(gateway, request).await.into();
             }
             RequestPath::Aggregate(_) => ALL_SERVERS,
             RequestPath::Server(_) | RequestPath::Named => {
                 let name = last_segment(uri.path()).unwrap_or_default();
-                let server = gate
+                let server = gateway
                     .replica
                     .read(|state| Some(state.server_by_name(name)?.id.0));
                 // No server has the nil UUID, so an unauthenticated client cannot probe for names.
@@ -82,10 +82,10 @@ impl PeopleDoor {
                 name
             }
         };
-        let proof = self.proof(&request, uri.path(), gate.replica.now());
-        request.extensions_mut().insert(OfPeople(proof));
+        let proof = self.proof(&request, uri.path(), gateway.replica.now());
+        request.extensions_mut().insert(SsoRequest(proof));
         let has_token = request.headers().contains_key(AUTHORIZATION);
-        let mut response = super::answer(gate, request, source).await;
+        let mut response = super::answer(gateway, request, source).await;
         if response.status() == StatusCode::UNAUTHORIZED
             && let Some(challenge) = self.challenge(uri.path(), name, has_token)
         {
@@ -159,20 +159,20 @@ impl PeopleDoor {
     }
 
     /// `Origin` is not checked here: the consent form sends `null`, and its cookie protects it.
-    async fn sign_in(&self, gate: &Gate, request: Request<Incoming>) -> Reply {
+    async fn sign_in(&self, gateway: &Gateway, request: Request<Incoming>) -> Reply {
         let (head, body) = request.into_parts();
-        let page = cors::origin(&head.headers, &gate.door.names());
-        let checked = check_head(&head).and_then(|()| check_host(&head, &gate.door.names()));
+        let page = cors::origin(&head.headers, &gateway.door.names());
+        let checked = check_head(&head).and_then(|()| check_host(&head, &gateway.door.names()));
         let mut reply = if let Err(refusal) = checked {
-            gate.metrics.refused(&refusal);
-            gate.door.refused(&refusal, &head);
-            refusal.reply(&Asker::UNREAD)
-        } else if page.is_some() && cors::is_question(&head) {
+            gateway.metrics.refused(&refusal);
+            gateway.door.refused(&refusal, &head);
+            refusal.reply(&RequesterInfo::UNREAD)
+        } else if page.is_some() && cors::is_preflight(&head) {
             cors::answer(&head.headers)
         } else {
-            let task = gate
+            let task = gateway
                 .tasks
-                .spawn_on((self.routes)(head, body), &gate.places.elsewhere);
+                .spawn_on((self.routes)(head, body), &gateway.places.elsewhere);
             match task.await.map(Response::into_parts) {
                 Ok((head, body)) => Reply {
                     status: head.status,

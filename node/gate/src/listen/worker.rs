@@ -8,15 +8,15 @@ use std::thread;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// The thread that serves connections. If [`Lane::start`] started it, dropping this stops the
-/// thread and all its tasks.
+/// The thread that serves connections. If [`ConnectionThread::start`] started it, dropping this
+/// stops the thread and all its tasks.
 #[derive(Debug)]
-pub struct Lane {
+pub struct ConnectionThread {
     thread: Handle,
     _end: Option<DropGuard>,
 }
 
-impl Lane {
+impl ConnectionThread {
     /// Starts a dedicated thread.
     pub fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;

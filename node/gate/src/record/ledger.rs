@@ -28,7 +28,7 @@ use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::call::Call;
 use crate::commitments::{Committer, Committers, ReplyEvidence};
-use crate::decide::policies::Decided;
+use crate::decide::policies::BatchDecision;
 use crate::grants::Grant;
 use crate::inspect::Inspector;
 use crate::limits::{Limits, SharedDeadlines};
@@ -64,32 +64,32 @@ pub(crate) enum Reserved {
 
 /// Why no call of an intent may be forwarded.
 #[derive(Debug)]
-pub(crate) enum Unadmitted {
+pub(crate) enum AdmissionError {
     /// One reason for all calls.
     All(Refusal),
     /// Some calls are denied. Has the reason for each call.
     Each(Vec<Refusal>),
 }
 
-impl From<Refusal> for Unadmitted {
+impl From<Refusal> for AdmissionError {
     fn from(refusal: Refusal) -> Self {
         Self::All(refusal)
     }
 }
 
-impl From<Unadmitted> for Refusal {
+impl From<AdmissionError> for Refusal {
     /// For an intent with a single call.
-    fn from(unadmitted: Unadmitted) -> Self {
+    fn from(unadmitted: AdmissionError) -> Self {
         match unadmitted {
-            Unadmitted::All(refusal) => refusal,
-            Unadmitted::Each(refusals) => refusals.into_iter().next().unwrap_or(Self::NoQuorum),
+            AdmissionError::All(refusal) => refusal,
+            AdmissionError::Each(refusals) => refusals.into_iter().next().unwrap_or(Self::NoQuorum),
         }
     }
 }
 
 /// How a forwarded call ended, as observed by the gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub(crate) struct CallOutcome {
     pub(crate) status: Status,
     /// The server provably did nothing. If it was sent nothing, the reservation is refunded.
     pub(crate) never_reached: bool,
@@ -100,7 +100,7 @@ pub(crate) struct Ended {
     /// From the first attempt to send until the end of the response.
     pub(crate) duration_us: u64,
     /// The handles that the server issued to the grant.
-    pub(crate) handed: Handed,
+    pub(crate) handed: IssuedHandles,
     /// The commitment and payload of the response. Recording the outcome takes the payload.
     pub(crate) evidence: ReplyEvidence,
     /// The stored credentials that were sent with the call.
@@ -109,7 +109,7 @@ pub(crate) struct Ended {
 
 /// The handles that a server issued in its response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Handed {
+pub(crate) struct IssuedHandles {
     /// Values that the client presents later: a task ID, or the state of a request for input.
     pub(crate) handles: Vec<Handle>,
     /// The server requests input, with which the client then sends the call again.
@@ -232,9 +232,9 @@ impl Ledger {
         &self,
         grant: &Grant,
         calls: &[&Call],
-        mut decided: Decided,
+        mut decided: BatchDecision,
         admit_by: Moment,
-    ) -> Result<Reserved, Unadmitted> {
+    ) -> Result<Reserved, AdmissionError> {
         let kept = decided.take_kept();
         let mut messages = decided.take_unrecorded_messages().into_iter();
         let mut inspectors = std::mem::take(&mut decided.inspectors).into_iter();
@@ -281,7 +281,7 @@ impl Ledger {
             Ok(CommandResult::Denied(elements)) => {
                 let told = elements.into_iter().zip(calls);
                 let told = told.map(|(it, call)| self.denied(it, call, messages.next().flatten()));
-                return Err(Unadmitted::Each(told.collect()));
+                return Err(AdmissionError::Each(told.collect()));
             }
             Ok(CommandResult::Stale) => return Ok(Reserved::Stale),
             Ok(CommandResult::Unauthorised(reason)) => {
@@ -351,11 +351,11 @@ impl Ledger {
     /// Rejects handles that were not issued to this grant. Servers cannot check this, because they
     /// see the gateway as one client. Always rejects `tasks/list`, which would list every grant's
     /// tasks.
-    pub(crate) async fn check_handed(
+    pub(crate) async fn check_handle_ownership(
         &self,
         grant: &Grant,
         calls: &[&Call],
-        decided: &Decided,
+        decided: &BatchDecision,
     ) -> Result<(), Refusal> {
         // Let a denial be recorded as a denial.
         if !decided.allows_all() {
@@ -367,7 +367,7 @@ impl Ledger {
         let handles: Vec<Handle> = calls.iter().flat_map(|call| call.handles()).collect();
         let all_theirs = || {
             self.replica.read(|state| {
-                let is_theirs = |handle| state.was_handed(&grant.id, handle);
+                let is_theirs = |handle| state.owns_handle(&grant.id, handle);
                 state.version() < HANDLES || handles.iter().all(is_theirs)
             })
         };
@@ -464,10 +464,10 @@ impl Ledger {
     }
 
     /// Counts a failed authentication. The 401 does not wait for its record.
-    pub(crate) fn note_stranger(&self, source: Option<IpAddr>, refusal: &Refusal) {
+    pub(crate) fn note_unauthenticated(&self, source: Option<IpAddr>, refusal: &Refusal) {
         if let Refusal::Unauthenticated(reason) = refusal {
             let source = source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-            self.refusals.note_stranger(source, *reason);
+            self.refusals.note_unauthenticated(source, *reason);
         }
     }
 

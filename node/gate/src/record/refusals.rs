@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use tollbook_state::command::{GrantId, Refused};
+use tollbook_state::command::{GrantId, RejectionCounts};
 use tollbook_upstream::clock::Moment;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
@@ -102,7 +102,7 @@ impl Refusals {
     }
 
     /// Counts a failed authentication of `source`.
-    pub(crate) fn note_stranger(&self, source: IpAddr, reason: Unauthenticated) {
+    pub(crate) fn note_unauthenticated(&self, source: IpAddr, reason: Unauthenticated) {
         let mut counted = self.counted.lock();
         let key = (network(source), reason.reason(), reason.grant());
         let known = counted.strangers.contains_key(&key);
@@ -117,7 +117,7 @@ impl Refusals {
     }
 
     /// Takes the counts since the last call, if there are any.
-    pub(crate) fn take(&self) -> Option<Refused> {
+    pub(crate) fn take(&self) -> Option<RejectionCounts> {
         let mut counted = self.counted.lock();
         let grants = std::mem::take(&mut counted.grants);
         let strangers = std::mem::take(&mut counted.strangers);
@@ -130,7 +130,7 @@ impl Refusals {
         let stranger = |((source, reason, grant), sum): ((String, &str, _), u64)| {
             (source, reason.to_owned(), grant, sum)
         };
-        Some(Refused {
+        Some(RejectionCounts {
             grants: grants.into_iter().map(grant).collect(),
             strangers: strangers.into_iter().map(stranger).collect(),
         })
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_beyond_the_bound_share_a_bucket() {
+    fn unauthenticated_sources_beyond_the_limit_share_a_bucket() {
         let limits = Limits {
             sources: 2,
             ..Limits::default()
@@ -245,7 +245,7 @@ mod tests {
         let refusals = Refusals::new(&limits);
         for last in 0..5_u8 {
             let source = IpAddr::from([10, 0, last, 1]);
-            refusals.note_stranger(source, Unauthenticated::Unknown);
+            refusals.note_unauthenticated(source, Unauthenticated::Unknown);
         }
         let taken = refusals.take().unwrap();
         let rows: Vec<_> = taken

@@ -27,7 +27,7 @@ pub(super) enum Room {
 }
 
 #[derive(Debug)]
-pub(super) struct Recount<'p> {
+pub(super) struct LimitReplay<'p> {
     limits: &'p [LimitRow],
     counters: BTreeMap<CounterName<'p>, UsedRange>,
     /// The charges of the calls that have no outcome yet.
@@ -63,7 +63,7 @@ fn name_of<'p>(limit: &'p LimitRow, call: &RecordedCall) -> CounterName<'p> {
     )
 }
 
-impl<'p> Recount<'p> {
+impl<'p> LimitReplay<'p> {
     pub(super) fn new(draft: &'p Policy) -> Self {
         Self {
             limits: draft.limits(),

@@ -16,38 +16,38 @@ use tollbook_mcp::{MalformedKind, sse};
 use tollbook_upstream::headers::is_event_stream;
 
 use super::enter;
-use crate::answer::refusal::{Asker, Refusal};
-use crate::answer::reply::{Answer, Reply};
+use crate::answer::refusal::{Refusal, RequesterInfo};
+use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::{Call, CallKind};
-use crate::gate::Gate;
+use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::outage_check;
-use crate::record::ledger::{Admitted, Unadmitted};
+use crate::record::ledger::{AdmissionError, Admitted};
 use crate::trace::OpenTrace;
 
 /// Runs the messages of a batch, and returns the end of the response.
 pub(super) async fn respond(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     calls: Vec<Call>,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Reply {
     let refuse = |refusal: Refusal| {
-        gate.note_refusal(grant, &refusal);
-        outage_check::note_rejected(gate, grant, &refusal);
-        refusal.reply(&Asker::UNREAD)
+        gateway.note_refusal(grant, &refusal);
+        outage_check::note_rejected(gateway, grant, &refusal);
+        refusal.reply(&RequesterInfo::UNREAD)
     };
     if !is_sound(&calls) {
         return refuse(Refusal::Malformed(MalformedKind::Batch.at(0)));
     }
-    let judged: Vec<&Call> = calls.iter().filter(|call| is_judged(call)).collect();
-    let (grant, admitted) = if judged.is_empty() {
+    let evaluated: Vec<&Call> = calls.iter().filter(|call| is_evaluated(call)).collect();
+    let (grant, admitted) = if evaluated.is_empty() {
         (grant.clone(), Vec::new())
     } else {
-        match super::admit(gate, grant, &judged).await {
+        match super::admit(gateway, grant, &evaluated).await {
             Ok(admitted) => admitted,
-            Err(Unadmitted::All(refusal)) => return refuse(refusal),
-            Err(Unadmitted::Each(refusals)) => return denied(gate, grant, &calls, refusals),
+            Err(AdmissionError::All(refusal)) => return refuse(refusal),
+            Err(AdmissionError::Each(refusals)) => return denied(gateway, grant, &calls, refusals),
         }
     };
     if calls.iter().any(|call| call.asker().id.is_some()) {
@@ -60,16 +60,16 @@ pub(super) async fn respond(
     let all: FuturesUnordered<_> = calls
         .into_iter()
         .map(|call| {
-            let proof = is_judged(&call).then(|| admitted.next()).flatten();
-            one(gate, &grant, call, proof, answer)
+            let proof = is_evaluated(&call).then(|| admitted.next()).flatten();
+            one(gateway, &grant, call, proof, answer)
         })
         .collect();
     all.collect::<()>().await;
     Reply::empty(StatusCode::ACCEPTED)
 }
 
-fn is_judged(call: &Call) -> bool {
-    call.kind() == CallKind::Judged
+fn is_evaluated(call: &Call) -> bool {
+    call.kind() == CallKind::Evaluated
 }
 
 /// Whether the messages may form a batch: none begins a session or a stream, and all IDs differ.
@@ -82,20 +82,20 @@ fn is_sound(calls: &[Call]) -> bool {
 }
 
 /// The response to a batch in which some calls are denied, so that none ran.
-fn denied(gate: &Gate, grant: &Grant, calls: &[Call], refusals: Vec<Refusal>) -> Reply {
+fn denied(gateway: &Gateway, grant: &Grant, calls: &[Call], refusals: Vec<Refusal>) -> Reply {
     let mut refusals = refusals.into_iter();
     let mut told = Vec::new();
     for call in calls {
-        let refusal = is_judged(call).then(|| refusals.next()).flatten();
+        let refusal = is_evaluated(call).then(|| refusals.next()).flatten();
         let refusal = refusal.unwrap_or(Refusal::NotRun);
         let asker = call.asker();
         if asker.id.is_none() {
             continue;
         }
-        if let Some(trace) = OpenTrace::begin(gate, grant, call) {
-            trace.end(gate, None, Some(&refusal));
+        if let Some(trace) = OpenTrace::begin(gateway, grant, call) {
+            trace.end(gateway, None, Some(&refusal));
         }
-        gate.note_refusal(grant, &refusal);
+        gateway.note_refusal(grant, &refusal);
         told.push(refusal.reply(&asker).body);
     }
     let body = [b"[", &told.join(&b","[..])[..], b"]"].concat();
@@ -104,22 +104,22 @@ fn denied(gate: &Gate, grant: &Grant, calls: &[Call], refusals: Vec<Refusal>) ->
 
 /// Runs one message, and relays its response to the batch's stream.
 async fn one(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     call: Call,
     admitted: Option<Admitted>,
-    answer: &Answer,
+    answer: &ResponseSender,
 ) {
-    let (mut own, pending) = Answer::pair();
+    let (mut own, pending) = ResponseSender::pair();
     let asker = call.asker();
     let carried_out = async {
         let reply = match admitted {
             Some(admitted) => {
-                let trace = OpenTrace::begin(gate, grant, &call);
-                let ran = super::run(gate, grant, admitted, call, &mut own).await;
-                enter::conclude(gate, grant, (&asker, trace), ran, &mut own)
+                let trace = OpenTrace::begin(gateway, grant, &call);
+                let ran = super::run(gateway, grant, admitted, call, &mut own).await;
+                enter::conclude(gateway, grant, (&asker, trace), ran, &mut own)
             }
-            None => enter::respond(gate, grant, call, &mut own).await,
+            None => enter::respond(gateway, grant, call, &mut own).await,
         };
         own.finish(reply).await;
     };
@@ -140,15 +140,15 @@ async fn one(
             } else {
                 sse::frame(&data).into()
             };
-            pass(gate, answer, event).await;
+            pass(gateway, answer, event).await;
         }
     };
     tokio::join!(carried_out, passed_on);
 }
 
 /// Sends an event. A stalled client misses it, but the call's outcome is recorded.
-async fn pass(gate: &Gate, answer: &Answer, event: Bytes) {
+async fn pass(gateway: &Gateway, answer: &ResponseSender, event: Bytes) {
     if answer.begun() {
-        drop(tokio::time::timeout(gate.deadlines().body, answer.chunk(event)).await);
+        drop(tokio::time::timeout(gateway.deadlines().body, answer.chunk(event)).await);
     }
 }

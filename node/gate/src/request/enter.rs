@@ -7,47 +7,47 @@ use futures_util::future::BoxFuture;
 use super::{admit, carry_out};
 use crate::aggregate::{self, AggregateClient, Rewritten};
 use crate::answer::receipt::{RECEIPT, ReceiptDraft};
-use crate::answer::refusal::{Asker, Refusal};
-use crate::answer::reply::{Answer, Reply};
+use crate::answer::refusal::{Refusal, RequesterInfo};
+use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::{Call, CallKind};
 use crate::forward::opens_notices;
-use crate::gate::{Gate, GateParts};
+use crate::gateway::{Gateway, GatewayParts};
 use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
 use crate::outage_check;
 use crate::read::Received;
-use crate::record::ledger::{Admitted, Unadmitted};
+use crate::record::ledger::{AdmissionError, Admitted};
 use crate::trace::OpenTrace;
 
 /// Creates a gateway that uses this pipeline.
-pub fn gate(parts: GateParts) -> Arc<Gate> {
-    Arc::new(Gate::new(parts, admit_boxed))
+pub fn gateway(parts: GatewayParts) -> Arc<Gateway> {
+    Arc::new(Gateway::new(parts, admit_boxed))
 }
 
 /// Admission for messages that are evaluated while another call is in flight.
 fn admit_boxed<'a>(
-    gate: &'a Arc<Gate>,
+    gateway: &'a Arc<Gateway>,
     grant: &'a Grant,
     calls: Vec<&'a Call>,
-) -> BoxFuture<'a, Result<(Grant, Vec<Admitted>), Unadmitted>> {
-    Box::pin(async move { admit(gate, grant, &calls).await })
+) -> BoxFuture<'a, Result<(Grant, Vec<Admitted>), AdmissionError>> {
+    Box::pin(async move { admit(gateway, grant, &calls).await })
 }
 
 /// Finds the request's grant, uses up its proof of possession, and begins its receipt.
 pub(super) async fn authenticate(
-    gate: &Gate,
+    gateway: &Gateway,
     inbound: &mut Inbound,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Result<Grant, Refusal> {
-    let grant = grants::authenticate(&gate.replica, inbound)?;
+    let grant = grants::authenticate(&gateway.replica, inbound)?;
     if let Ok(Some(proof)) = inbound.proof {
-        Box::pin(gate.ledger.use_proof(&grant, proof)).await?;
+        Box::pin(gateway.ledger.use_proof(&grant, proof)).await?;
     }
     if inbound
         .header(&RECEIPT)
         .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     {
-        let signer = gate.signer();
+        let signer = gateway.signer();
         let key = Box::pin(signer.active())
             .await
             .ok_or(Refusal::NoSigningKey)?;
@@ -60,72 +60,77 @@ pub(super) async fn authenticate(
 
 /// Turns a request at `/mcp/` into the one that its server's own endpoint would have received.
 pub(super) async fn rewrite(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     whole: Grant,
     received: Received,
     inbound: &mut Inbound,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Reply {
-    let client = AggregateClient::new(gate, whole, inbound, respond_boxed);
+    let client = AggregateClient::new(gateway, whole, inbound, respond_boxed);
     match Box::pin(aggregate::rewrite(client, received, answer)).await {
-        Rewritten::Call(part, call) => respond(gate, &part, *call, answer).await,
+        Rewritten::Call(part, call) => respond(gateway, &part, *call, answer).await,
         Rewritten::Reply(reply) => reply,
     }
 }
 
 /// The pipeline for requests that the aggregate endpoint makes on a client's behalf.
 fn respond_boxed<'a>(
-    gate: &'a Arc<Gate>,
+    gateway: &'a Arc<Gateway>,
     grant: &'a Grant,
     call: Call,
-    answer: &'a mut Answer,
+    answer: &'a mut ResponseSender,
 ) -> BoxFuture<'a, Reply> {
-    Box::pin(respond(gate, grant, call, answer))
+    Box::pin(respond(gateway, grant, call, answer))
 }
 
 /// Rejects an unauthenticated request.
-pub(super) async fn turn_away(gate: &Gate, inbound: &Inbound, refusal: &Refusal, answer: Answer) {
-    gate.note_stranger(inbound.from().or(inbound.source), refusal);
-    answer.finish(refusal.reply(&Asker::UNREAD)).await;
+pub(super) async fn reject_unauthenticated(
+    gateway: &Gateway,
+    inbound: &Inbound,
+    refusal: &Refusal,
+    answer: ResponseSender,
+) {
+    gateway.note_unauthenticated(inbound.from().or(inbound.source), refusal);
+    answer.finish(refusal.reply(&RequesterInfo::UNREAD)).await;
 }
 
 /// Runs a call, and returns its response, or the end of it if a stream has begun.
 pub(super) async fn respond(
-    gate: &Arc<Gate>,
+    gateway: &Arc<Gateway>,
     grant: &Grant,
     mut call: Call,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Reply {
     let asker = call.asker();
-    if call.kind() == CallKind::Listen && Box::pin(opens_notices(gate, grant, &call)).await {
+    if call.kind() == CallKind::Listen && Box::pin(opens_notices(gateway, grant, &call)).await {
         call.pass_unrecorded();
     }
-    let is_judged = call.kind() == CallKind::Judged;
+    let is_evaluated = call.kind() == CallKind::Evaluated;
     call.receipt = answer
         .receipt
         .clone()
-        .filter(|draft| is_judged && draft.take());
-    let trace = OpenTrace::begin(gate, grant, &call);
+        .filter(|draft| is_evaluated && draft.take());
+    let trace = OpenTrace::begin(gateway, grant, &call);
     // Boxed, because the future of the whole pipeline is large.
-    let reply = Box::pin(carry_out(gate, grant, call, answer)).await;
-    conclude(gate, grant, (&asker, trace), reply, answer)
+    let reply = Box::pin(carry_out(gateway, grant, call, answer)).await;
+    conclude(gateway, grant, (&asker, trace), reply, answer)
 }
 
 /// Ends a call's trace, counts a rejection, and turns it into the client's error.
 pub(super) fn conclude(
-    gate: &Gate,
+    gateway: &Gateway,
     grant: &Grant,
-    (asker, trace): (&Asker, Option<Box<OpenTrace>>),
+    (asker, trace): (&RequesterInfo, Option<Box<OpenTrace>>),
     reply: Result<Reply, Refusal>,
-    answer: &mut Answer,
+    answer: &mut ResponseSender,
 ) -> Reply {
     if let Some(trace) = trace {
-        trace.end(gate, answer.upstream, reply.as_ref().err());
+        trace.end(gateway, answer.upstream, reply.as_ref().err());
     }
     reply.unwrap_or_else(|refusal| {
-        gate.note_refusal(grant, &refusal);
+        gateway.note_refusal(grant, &refusal);
         if answer.upstream.is_none() {
-            outage_check::note_rejected(gate, grant, &refusal);
+            outage_check::note_rejected(gateway, grant, &refusal);
         }
         answer.shape(refusal.reply(asker))
     })

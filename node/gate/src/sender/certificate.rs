@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_is_read_as_people_paste_it() {
+    fn an_identity_is_parsed_as_users_paste_it() {
         for (text, wanted) in [
             ("subject=CN=ci-bot,O=Acme\n", Some("CN=ci-bot,O=Acme")),
             ("subject=O = Acme, CN = ci-bot", Some("CN=ci-bot,O=Acme")),

@@ -11,7 +11,7 @@ use crate::sessions::session::Session;
 
 /// The most server requests that can wait for a client's response. Here and in the other tables,
 /// the oldest entry is evicted first, and its response is then no longer forwarded.
-pub(crate) const QUESTIONS_MAX: usize = 4_096;
+pub(crate) const PENDING_REQUESTS_MAX: usize = 4_096;
 
 /// A bounded table of pending requests, each with a value of type `T`.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_question_is_forgotten_first_and_each_is_taken_once() {
+    fn the_oldest_request_is_evicted_first_and_each_is_taken_once() {
         let asked = RecentRequests::up_to(2);
         let key = |id: &str| RequestKey {
             grant: GrantId(*b"abcdefghijkl"),

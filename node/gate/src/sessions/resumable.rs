@@ -30,13 +30,13 @@ const EVENTS_MAX: usize = 65_536;
 /// The resumable calls on this node, by request ID and by event ID.
 #[derive(Debug)]
 pub(crate) struct Owed {
-    calls: RecentRequests<Arc<Debt>>,
-    events: RecentRequests<Arc<Debt>>,
+    calls: RecentRequests<Arc<ResumableCall>>,
+    events: RecentRequests<Arc<ResumableCall>>,
 }
 
 /// The state of one resumable call, for as long as its client may ask for the response.
 #[derive(Debug)]
-pub(crate) struct Debt {
+pub(crate) struct ResumableCall {
     pub(crate) call: CallId,
     pub(crate) began: Moment,
     pub(crate) committer: Option<Committer>,
@@ -73,8 +73,8 @@ pub(crate) enum LateAnswerUse {
 
 /// A resumable call whose stream an exchange is reading.
 #[derive(Debug)]
-pub(crate) struct FollowedDebt {
-    pub(crate) debt: Arc<Debt>,
+pub(crate) struct ResumableReader {
+    pub(crate) debt: Arc<ResumableCall>,
     moved: CancellationToken,
 }
 
@@ -89,7 +89,7 @@ impl Default for Owed {
 
 impl Owed {
     /// The call whose stream had this event.
-    pub(crate) fn after(&self, event: &RequestKey) -> Option<Arc<Debt>> {
+    pub(crate) fn after(&self, event: &RequestKey) -> Option<Arc<ResumableCall>> {
         self.events.find(event)
     }
 
@@ -100,7 +100,7 @@ impl Owed {
         session: &Session,
         id: Option<&Id>,
         event: Vec<u8>,
-        debt: &Arc<Debt>,
+        debt: &Arc<ResumableCall>,
     ) {
         if let Some(id) = id {
             let call = RequestKey::new(grant, session, id.meaning());
@@ -111,20 +111,25 @@ impl Owed {
     }
 
     /// The call that a response on another stream belongs to.
-    pub(crate) fn of(&self, grant: GrantId, session: &Session, id: &Id) -> Option<Arc<Debt>> {
+    pub(crate) fn of(
+        &self,
+        grant: GrantId,
+        session: &Session,
+        id: &Id,
+    ) -> Option<Arc<ResumableCall>> {
         self.calls
             .find(&RequestKey::new(grant, session, id.meaning()))
     }
 }
 
-impl FollowedDebt {
+impl ResumableReader {
     /// Returns once the client has resumed the call on another stream.
     pub(crate) async fn moved(&self) {
         self.moved.cancelled().await;
     }
 }
 
-impl Debt {
+impl ResumableCall {
     pub(crate) fn new(
         call: CallId,
         began: Moment,
@@ -160,7 +165,8 @@ impl Debt {
         self.answer.get_or_init(|| Sha256::digest(answer).into());
     }
 
-    /// Decides how to handle a response. After `First`, the caller must call [`Debt::settle`].
+    /// Decides how to handle a response. After `First`, the caller must call
+    /// [`ResumableCall::settle`].
     pub(crate) fn due(&self, answer: &[u8]) -> Option<LateAnswerUse> {
         let digest: [u8; 32] = Sha256::digest(answer).into();
         let mut is_first = false;
@@ -180,7 +186,7 @@ impl Debt {
     }
 
     /// Takes over the call's stream, and waits until the previous reader's outcome is recorded.
-    pub(crate) async fn take_over(self: Arc<Self>, within: Duration) -> FollowedDebt {
+    pub(crate) async fn take_over(self: Arc<Self>, within: Duration) -> ResumableReader {
         let follows = Arc::clone(&self).follow();
         let mut standing = self.standing.subscribe();
         let is_over = standing.wait_for(|standing| *standing != RecordedEnd::Open);
@@ -189,12 +195,12 @@ impl Debt {
     }
 
     /// Becomes the reader of the call's stream, and cancels the previous one.
-    pub(crate) fn follow(self: Arc<Self>) -> FollowedDebt {
+    pub(crate) fn follow(self: Arc<Self>) -> ResumableReader {
         let moved = CancellationToken::new();
         let mut follower = self.follower.lock();
         mem::replace(&mut *follower, moved.clone()).cancel();
         drop(follower);
-        FollowedDebt { debt: self, moved }
+        ResumableReader { debt: self, moved }
     }
 }
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use tollbook_mcp::Era;
 
-use crate::answer::refusal::{Asker, Refusal};
+use crate::answer::refusal::{Refusal, RequesterInfo};
 
 /// The most characters of a server's own error message that are quoted.
 const MESSAGE_CHARS_MAX: usize = 300;
@@ -31,9 +31,9 @@ pub(super) fn explained(refusal: &Refusal) -> String {
                 certificate without its key; see `tollbook credential list`"
             .to_owned();
     }
-    let asker = Asker {
+    let asker = RequesterInfo {
         era: Era::Modern,
-        ..Asker::UNREAD
+        ..RequesterInfo::UNREAD
     };
     let told = rpc_error(&refusal.reply(&asker).body);
     told.map_or_else(|| refusal.label().to_owned(), |(_, message)| message)

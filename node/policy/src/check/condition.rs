@@ -7,10 +7,10 @@ use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::error_span;
 use super::fields::{Checker, list, shortened};
-use super::part;
 use crate::constant::{Constant, ScalarSet};
-use crate::finding::{Spot, code, nearest};
+use crate::finding::{SourceLocation, code, nearest};
 use crate::goregex::{GoRegexError, GoRegexErrorKind};
 use crate::json::{Kind, Value};
 use crate::limits;
@@ -94,8 +94,8 @@ impl<'d> Checker<'d> {
                 Some(path)
             }
             Err((at, fault)) => {
-                let part = part::of_path(&text, at, fault);
-                let spot = Spot::within(value, &part);
+                let part = error_span::of_path(&text, at, fault);
+                let spot = SourceLocation::within(value, &part);
                 let (path, at) = (shortened(&text), part.start);
                 let message = format!("`{path}` is not a valid path: {fault} (byte {at})");
                 let help = match meant(&text).filter(|_| fault == PathFault::Root) {
@@ -187,7 +187,7 @@ impl<'d> Checker<'d> {
         }
     }
 
-    fn cannot_judge(&mut self, operator: Operator, value: Value<'d>, wanted: &str) {
+    fn cannot_evaluate(&mut self, operator: Operator, value: Value<'d>, wanted: &str) {
         let (name, given) = (operator.name(), value.kind().name());
         let message = format!("the `value` of `{name}` must be {wanted}, not {given}");
         self.findings.error(code::VALUE, value, message);
@@ -196,7 +196,7 @@ impl<'d> Checker<'d> {
     fn switch(&mut self, operator: Operator, value: Value<'d>) -> Option<bool> {
         let wanted = value.as_bool();
         if wanted.is_none() {
-            self.cannot_judge(operator, value, "`true` or `false`");
+            self.cannot_evaluate(operator, value, "`true` or `false`");
         }
         wanted
     }
@@ -210,7 +210,7 @@ impl<'d> Checker<'d> {
 
     fn bound(&mut self, operator: Operator, value: Value<'d>) -> Option<crate::number::Decimal> {
         let Some(text) = value.number_text() else {
-            self.cannot_judge(operator, value, "a number");
+            self.cannot_evaluate(operator, value, "a number");
             return None;
         };
         NumberReading::of(text).exact()
@@ -219,7 +219,7 @@ impl<'d> Checker<'d> {
     /// The elements of the operand, which must be a non-empty list.
     fn operand_list(&mut self, operator: Operator, value: Value<'d>, of: &str) -> Vec<Value<'d>> {
         if value.kind() != Kind::Array {
-            self.cannot_judge(operator, value, of);
+            self.cannot_evaluate(operator, value, of);
             return Vec::new();
         }
         self.filled_list(value, "a `value`")
@@ -231,7 +231,7 @@ impl<'d> Checker<'d> {
         let elements = self.operand_list(operator, value, list);
         for element in &elements {
             if matches!(element.kind(), Kind::Array | Kind::Object) {
-                self.cannot_judge(operator, *element, list);
+                self.cannot_evaluate(operator, *element, list);
                 all_scalar = false;
             }
         }
@@ -240,7 +240,7 @@ impl<'d> Checker<'d> {
 
     fn contains(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
         if matches!(value.kind(), Kind::Array | Kind::Object) {
-            self.cannot_judge(operator, value, "a string, number or boolean");
+            self.cannot_evaluate(operator, value, "a string, number or boolean");
             return None;
         }
         Constant::of(value).map(Predicate::Contains)
@@ -248,7 +248,7 @@ impl<'d> Checker<'d> {
 
     fn regex(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
         let Some(pattern) = value.as_str() else {
-            self.cannot_judge(operator, value, "a pattern in a string");
+            self.cannot_evaluate(operator, value, "a pattern in a string");
             return None;
         };
         if let Some(regex) = self.patterns.get(&*pattern) {
@@ -288,16 +288,16 @@ impl<'d> Checker<'d> {
         } else if matches!(error.kind, GoRegexErrorKind::DepthLimit { .. }) {
             code::PATTERN_DEPTH_LIMIT
         } else {
-            let part = part::of_pattern(pattern, error);
+            let part = error_span::of_pattern(pattern, error);
             let given = pattern.get(part.clone()).unwrap_or_default();
             // Go reports a look-behind as an invalid group name.
-            let kind = match part::is_look(given) {
+            let kind = match error_span::is_look(given) {
                 true => GoRegexErrorKind::GroupSyntax,
                 false => error.kind,
             };
             let message = format!("invalid pattern at `{}`: {kind}", shortened(given));
-            let spot = Spot::within(value, &part);
-            match part::help_for(given) {
+            let spot = SourceLocation::within(value, &part);
+            match error_span::help_for(given) {
                 Some(help) => {
                     self.findings
                         .error_with_help(code::PATTERN, spot, message, help.into());
@@ -349,7 +349,7 @@ impl<'d> Checker<'d> {
         for element in &elements {
             match element.as_str() {
                 Some(text) => texts.push((*element, text.into())),
-                None => self.cannot_judge(operator, *element, "a list of strings"),
+                None => self.cannot_evaluate(operator, *element, "a list of strings"),
             }
         }
         (!texts.is_empty() && texts.len() == elements.len()).then_some(texts)

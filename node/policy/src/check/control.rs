@@ -128,19 +128,19 @@ impl<'d> Checker<'d> {
     pub(super) fn approvers(
         &mut self,
         approvers: Option<Value<'d>>,
-        people: Option<Value<'d>>,
+        approver_count: Option<Value<'d>>,
     ) -> Option<(&'static str, Value<'d>)> {
         if approvers.is_some() {
             self.needs(LanguageVersion::SecretsV2);
         }
-        if let (Some(_), Some(people)) = (approvers, people) {
+        if let (Some(_), Some(approver_count)) = (approvers, approver_count) {
             let message = "a rule cannot have both `approvers` and `people`".into();
             let help = "remove `people`, which is the older name of `approvers`".into();
             self.findings
-                .error_with_help(code::ASK, people, message, help);
+                .error_with_help(code::ASK, approver_count, message, help);
         }
         let documented = approvers.map(|count| ("approvers", count));
-        documented.or_else(|| people.map(|count| ("people", count)))
+        documented.or_else(|| approver_count.map(|count| ("people", count)))
     }
 
     pub(super) fn ask(
@@ -149,9 +149,9 @@ impl<'d> Checker<'d> {
         approvers: Option<(&str, Value<'d>)>,
         in_deny_if: bool,
     ) -> Option<Ask> {
-        let (name, people) = approvers.unzip();
+        let (name, approver_count) = approvers.unzip();
         let name = name.unwrap_or("approvers");
-        let place = time.or(people)?;
+        let place = time.or(approver_count)?;
         self.controls_tools = true;
         let fault = format!("`{name}` requires `ask` in the same rule");
         let time = self.or_error(time, code::ASK, place, &fault)?;
@@ -159,18 +159,19 @@ impl<'d> Checker<'d> {
         self.or_error(in_deny_if.then_some(()), code::ASK, time, fault)?;
         let fault = "`ask` must be a duration from \"1m\" to \"7d\", such as \"4h\"";
         let seconds = self.or_error(ask_seconds(time), code::ASK, time, fault);
-        let people = people.map_or(Some(1), |people| {
-            let count = number(people).and_then(|count| u8::try_from(count.as_whole()?).ok());
+        let approver_count = approver_count.map_or(Some(1), |approver_count| {
+            let count =
+                number(approver_count).and_then(|count| u8::try_from(count.as_whole()?).ok());
             self.or_error(
                 count.filter(|count| (1..=5).contains(count)),
                 code::ASK,
-                people,
+                approver_count,
                 &format!("`{name}` must be a whole number from 1 to 5"),
             )
         });
         Some(Ask {
             seconds: seconds?,
-            people: people?,
+            approver_count: approver_count?,
         })
     }
 
@@ -305,7 +306,7 @@ impl<'d> Checker<'d> {
     }
 
     /// Checks that no response is subject to more rules or labels than an audit record can list.
-    pub(super) fn met_by_one_answer(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
+    pub(super) fn check_response_rule_counts(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
         let star = tools.iter().find(|tool| *tool.name == *"*");
         for ((name, _), tool) in entries.entries().zip(tools) {
             let both = star

@@ -106,7 +106,7 @@ impl<'d> Checker<'d> {
             tools.push(tool);
         }
         self.charged_twice(&charged, &tools);
-        self.met_by_one_answer(value, &tools);
+        self.check_response_rule_counts(value, &tools);
         tools
     }
 

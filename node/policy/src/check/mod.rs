@@ -4,9 +4,9 @@ mod audit;
 mod condition;
 mod control;
 mod document;
+mod error_span;
 mod fields;
 mod lint;
-mod part;
 mod rule;
 mod syntax;
 

@@ -86,7 +86,7 @@ impl<'d> Checker<'d> {
             let what = "a rule";
             let known = ["conditions", "on_deny", "ask", "approvers", "people"];
             let fields = self.fields(element, what, known);
-            let Some([conditions, on_deny, ask, approvers, people]) = fields else {
+            let Some([conditions, on_deny, ask, approvers, approver_count]) = fields else {
                 continue;
             };
             if element.get("conditions").is_none() {
@@ -94,7 +94,7 @@ impl<'d> Checker<'d> {
             }
             let conditions = conditions.map(|list| self.filled_list(list, "`conditions`"));
             let conditions = conditions.unwrap_or_default();
-            let approvers = self.approvers(approvers, people);
+            let approvers = self.approvers(approvers, approver_count);
             rules.push(Rule {
                 ask: self.ask(ask, approvers, in_deny_if),
                 conditions: conditions

@@ -41,13 +41,13 @@ enum Alphabet {
 
 /// A prefix, the alphabet of the rest, and the rest's minimum length. In the prefix, `#` matches
 /// any digit and `?` any lower-case letter. A longer token is matched in full.
-type Prefixed = (&'static str, Alphabet, usize);
+type PrefixedFormat = (&'static str, Alphabet, usize);
 
 #[derive(Clone, Copy)]
 struct TokenFormat {
     /// If the prefix is a marker inside the token: the alphabet and minimum length before it.
     lead: Option<(Alphabet, usize)>,
-    rest: Prefixed,
+    rest: PrefixedFormat,
 }
 
 /// Formats by the first two bytes of their prefix.

@@ -7,7 +7,7 @@ use regex_automata::util::lazy::Lazy;
 use super::escapes::{Decoded, Encodings};
 use super::hidden::is_invisible;
 use super::{Literals, Show, before, is_unspaced, run_end, run_start};
-use crate::limits::PLACE_TEXT_BYTES;
+use crate::limits::URL_OR_PATH_BYTES;
 use crate::place::AllowedUrls;
 
 static SCHEME_END: Lazy<Literals> = Lazy::new(|| Literals::new(&["://"]));
@@ -84,7 +84,7 @@ fn is_punctuation(c: char) -> bool {
 /// Whether the URL at `found` is in `places`, even for a parser that reads further than we do.
 pub(crate) fn is_listed(places: &AllowedUrls, text: &str, found: Range<usize>) -> bool {
     let written = text.get(found.clone()).unwrap_or_default();
-    if written.len() > PLACE_TEXT_BYTES {
+    if written.len() > URL_OR_PATH_BYTES {
         return false;
     }
     let url = Decoded::of(written, Encodings::Markup);

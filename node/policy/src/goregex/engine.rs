@@ -24,7 +24,7 @@ use regex_syntax::hir::{Dot, Hir, Look, Repetition};
 
 use super::error::{GoRegexError, GoRegexErrorKind};
 use super::vm::{self, Threads};
-use super::{PatternLimits, SKIP_BEGINNINGS_MAX, SKIP_BYTES_MAX};
+use super::{PREFILTER_LITERALS_MAX, PatternLimits, SKIP_BYTES_MAX};
 
 /// The memory charged per byte of a literal prefix: one DFA state, with mostly unused classes.
 const SKIP_MEMORY_A_BYTE: usize = 256;
@@ -203,7 +203,7 @@ fn skip(hir: &Hir, made: &mut usize) -> Option<Prefilter> {
     beginnings.optimize_for_prefix_by_preference();
     let beginnings = beginnings.literals()?;
     let bytes: usize = beginnings.iter().map(|one| one.as_bytes().len()).sum();
-    if beginnings.len() > SKIP_BEGINNINGS_MAX || bytes > SKIP_BYTES_MAX {
+    if beginnings.len() > PREFILTER_LITERALS_MAX || bytes > SKIP_BYTES_MAX {
         return None;
     }
     *made = made.saturating_add(bytes.saturating_mul(SKIP_MEMORY_A_BYTE));
@@ -276,7 +276,7 @@ fn table(
     made: &mut usize,
 ) -> Option<dense::DFA<Vec<u32>>> {
     // Computing one table entry may follow every epsilon transition.
-    let entries = limits.table_steps_max / vm::detours(nfa).max(1);
+    let entries = limits.table_steps_max / vm::epsilon_cost(nfa).max(1);
     let bytes_max = limits
         .dfa_bytes_max
         .min(entries.saturating_mul(size_of::<u32>()));
@@ -314,7 +314,7 @@ fn lazy(nfa: NFA, limits: &PatternLimits) -> Option<Lazy> {
     // As for the full DFA: each entry may follow every epsilon transition, and visits its row's set
     // of NFA states.
     let steps = limits.lazy_steps_max / classes.alphabet_len().max(1);
-    let rows = steps / vm::detours(&nfa).max(1);
+    let rows = steps / vm::epsilon_cost(&nfa).max(1);
     if rows == 0 {
         return None;
     }

@@ -54,7 +54,7 @@ pub const DETERMINIZE_BYTES_MAX: usize = 256 << 10;
 /// classes.
 pub const TABLE_STEPS_MAX: usize = 8 << 20;
 /// The most literal prefixes for which a prefilter is built.
-pub const SKIP_BEGINNINGS_MAX: usize = 128;
+pub const PREFILTER_LITERALS_MAX: usize = 128;
 /// The most bytes in those prefixes together.
 pub const SKIP_BYTES_MAX: usize = 1 << 10;
 /// The maximum size of a lazy DFA's cache.

@@ -69,7 +69,7 @@ fn rows() -> impl Iterator<Item = (&'static str, usize, u64)> {
 }
 
 #[test]
-fn every_class_is_gos() {
+fn every_class_matches_go() {
     for (pattern, count, sum) in rows().filter(|row| row.0 != "letters") {
         let set = class(pattern);
         assert_eq!(set.ranges().len(), count, "{pattern}");
@@ -78,7 +78,7 @@ fn every_class_is_gos() {
 }
 
 #[test]
-fn every_letter_has_gos_likes() {
+fn case_folding_of_every_letter_matches_go() {
     let mut library = Library::new(unicode::GO);
     let mut classes = Classes::new(&mut library, usize::MAX);
     let (mut count, mut sum) = (0, FNV_START);
@@ -125,8 +125,8 @@ fn cases(words: &[&str]) -> Vec<Vector> {
     }
     for row in RANDOM.lines() {
         let row: serde_json::Value = serde_json::from_str(row).unwrap();
-        let verdicts = [("match", true), ("no", false)];
-        let texts = verdicts.iter().flat_map(|(key, verdict)| {
+        let decisions = [("match", true), ("no", false)];
+        let texts = decisions.iter().flat_map(|(key, verdict)| {
             let texts = row[*key].as_array().into_iter().flatten();
             texts.map(|one| (text(one), *verdict))
         });
@@ -342,7 +342,7 @@ fn unicode_differs_from_the_librarys_exactly_where_the_table_says() {
 }
 
 #[test]
-fn threads_take_no_more_steps_than_their_cost_says() {
+fn the_vm_stays_within_its_estimated_cost() {
     let mut count = 0;
     for case in cases(&["(", "[", ".", "*", "+", "a"]) {
         let Ok(hir) = parse::parse(

@@ -55,7 +55,7 @@ pub(super) fn cost(nfa: &NFA) -> usize {
 }
 
 /// The cost of following all epsilon transitions of an automaton.
-pub(super) fn detours(nfa: &NFA) -> usize {
+pub(super) fn epsilon_cost(nfa: &NFA) -> usize {
     let taking_none = nfa.states().iter().filter(|state| state.is_epsilon());
     taking_none.map(state_cost).sum()
 }

@@ -6,7 +6,7 @@ use core::ops::Range;
 
 use thiserror::Error;
 
-use super::letters::Letters;
+use super::byte_classes::StringByteClasses;
 use super::{Json, Kind, TapeNode};
 
 /// Builds a tape from the nodes of one document in document order, with an object's keys and values
@@ -266,7 +266,7 @@ impl Walk<'_> {
             Kind::Null | Kind::Bool | Kind::Number => self.at = end,
             Kind::String => {
                 let inner = bytes.get(1..bytes.len() - 1).unwrap_or_default();
-                let letters = Letters::of(inner);
+                let letters = StringByteClasses::of(inner);
                 if letters.has_control() || !ends_at_its_end(inner, letters, node.escaped) {
                     return fail(BuildErrorKind::String);
                 }
@@ -326,7 +326,7 @@ impl Walk<'_> {
 }
 
 /// Whether every quote in `inner` is escaped, the closing quote is not, and `escaped` is correct.
-fn ends_at_its_end(inner: &[u8], letters: Letters, escaped: bool) -> bool {
+fn ends_at_its_end(inner: &[u8], letters: StringByteClasses, escaped: bool) -> bool {
     if !letters.has_special() || !escaped {
         return !letters.has_special() && !escaped;
     }

@@ -29,18 +29,18 @@ const SORT_KEYS: u64 = u64::MAX;
 
 /// Buffers of recycled documents, for the next parse.
 #[derive(Default)]
-pub struct Spare {
+pub struct TapeBuffers {
     nodes: Vec<TapeNode>,
     open: Vec<OpenContainer>,
 }
 
-impl core::fmt::Debug for Spare {
+impl core::fmt::Debug for TapeBuffers {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "Spare({} nodes)", self.nodes.capacity())
     }
 }
 
-impl Spare {
+impl TapeBuffers {
     /// Takes over a document's buffer, and returns its text.
     pub fn recycle(&mut self, json: Json) -> JsonText {
         if self.nodes.capacity() < json.nodes.capacity() {
@@ -57,7 +57,7 @@ impl Spare {
 }
 
 /// Parses one document and enforces the strict profile. A rejected text is returned as the error.
-pub fn read(text: String, limits: &ProfileLimits, spare: &mut Spare) -> Result<Json, String> {
+pub fn read(text: String, limits: &ProfileLimits, spare: &mut TapeBuffers) -> Result<Json, String> {
     let read = InstructionSet::best().read(text.into(), limits, spare);
     read.map_err(JsonText::into_string)
 }
@@ -68,7 +68,7 @@ impl InstructionSet {
         self,
         text: JsonText,
         limits: &ProfileLimits,
-        spare: &mut Spare,
+        spare: &mut TapeBuffers,
     ) -> Result<Json, JsonText> {
         if text.len() > limits.document_bytes {
             return Err(text);

@@ -4,9 +4,9 @@
 //! [`Value::raw`] is the exact slice that would be forwarded.
 
 mod build;
+mod byte_classes;
 mod fast;
 mod instructions;
-mod letters;
 mod parse;
 mod profile;
 mod skim;
@@ -19,7 +19,7 @@ mod value;
 use alloc::vec::Vec;
 
 pub use self::build::{BuildError, BuildErrorKind, Builder};
-pub use self::fast::{Spare, read};
+pub use self::fast::{TapeBuffers, read};
 pub use self::instructions::InstructionSet;
 pub use self::parse::{
     Expected, ParseError, ParseErrorKind, parse, parse_any_numbers, parse_syntax,

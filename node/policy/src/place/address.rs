@@ -9,7 +9,7 @@ use thiserror::Error;
 use url::{Host, Url};
 
 use super::disguise::is_disguised;
-use crate::limits::PLACE_TEXT_BYTES;
+use crate::limits::URL_OR_PATH_BYTES;
 
 /// The list of a `url_in`.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ enum Slashes {
 
 /// Why a text is not a valid URL for `url_in`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub(crate) enum PlaceFault {
+pub(crate) enum UrlFault {
     #[error("white space, a control character or a backslash")]
     Character,
     #[error("an encoded or disguised dot or slash in the path")]
@@ -74,7 +74,7 @@ pub(crate) enum PlaceFault {
 
 impl AllowedUrls {
     /// Parses a list. The error includes the index of the invalid entry.
-    pub(crate) fn of<'t>(list: impl Iterator<Item = &'t str>) -> Result<Self, (usize, PlaceFault)> {
+    pub(crate) fn of<'t>(list: impl Iterator<Item = &'t str>) -> Result<Self, (usize, UrlFault)> {
         let places: Result<Vec<_>, _> = list
             .enumerate()
             .map(|(index, text)| AllowedUrl::parse(text).map_err(|fault| (index, fault)))
@@ -92,25 +92,25 @@ impl AllowedUrls {
 }
 
 impl AllowedUrl {
-    fn parse(text: &str) -> Result<Self, PlaceFault> {
-        let (scheme, rest) = text.split_once("://").ok_or(PlaceFault::NotAbsolute)?;
+    fn parse(text: &str) -> Result<Self, UrlFault> {
+        let (scheme, rest) = text.split_once("://").ok_or(UrlFault::NotAbsolute)?;
         let below = rest.strip_prefix("*.");
         let text = format!("{scheme}://{}", below.unwrap_or(rest));
         if text.contains('*') {
-            return Err(PlaceFault::Star);
+            return Err(UrlFault::Star);
         }
         let PlainUrl { url, merged } = read_address(&text)?;
         if !matches!(url.scheme(), "http" | "https" | "ws" | "wss" | "ftp") {
-            return Err(PlaceFault::Scheme);
+            return Err(UrlFault::Scheme);
         }
         if text.contains(['?', '#']) {
-            return Err(PlaceFault::Extra);
+            return Err(UrlFault::Extra);
         }
         let host = match (below, url.host()) {
-            (_, None) => return Err(PlaceFault::NotAbsolute),
+            (_, None) => return Err(UrlFault::NotAbsolute),
             (None, Some(host)) => HostRule::Is(host.to_owned()),
             (Some(_), Some(Host::Domain(name))) => HostRule::Below(format!(".{name}").into()),
-            (Some(_), Some(Host::Ipv4(_) | Host::Ipv6(_))) => return Err(PlaceFault::Star),
+            (Some(_), Some(Host::Ipv4(_) | Host::Ipv6(_))) => return Err(UrlFault::Star),
         };
         Ok(Self {
             scheme: url.scheme().into(),
@@ -150,40 +150,40 @@ fn is_below(path: &str, own: &str) -> bool {
 }
 
 /// Parses an absolute URL, and rejects it if parsers could disagree about it.
-fn read_address(text: &str) -> Result<PlainUrl, PlaceFault> {
-    if text.len() > PLACE_TEXT_BYTES {
-        return Err(PlaceFault::NotAbsolute);
+fn read_address(text: &str) -> Result<PlainUrl, UrlFault> {
+    if text.len() > URL_OR_PATH_BYTES {
+        return Err(UrlFault::NotAbsolute);
     }
     if text
         .chars()
         .any(|c| c.is_whitespace() || c.is_control() || c == '\\')
     {
-        return Err(PlaceFault::Character);
+        return Err(UrlFault::Character);
     }
-    let (scheme, rest) = text.split_once("://").ok_or(PlaceFault::NotAbsolute)?;
+    let (scheme, rest) = text.split_once("://").ok_or(UrlFault::NotAbsolute)?;
     if scheme.is_empty() || !scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-        return Err(PlaceFault::NotAbsolute);
+        return Err(UrlFault::NotAbsolute);
     }
     // Older parsers end the authority only at the first slash, not at `?` or `#`.
     if rest.split('/').next().unwrap_or_default().contains('@') {
-        return Err(PlaceFault::User);
+        return Err(UrlFault::User);
     }
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
-    let (authority, after) = rest.split_at_checked(end).ok_or(PlaceFault::NotAbsolute)?;
+    let (authority, after) = rest.split_at_checked(end).ok_or(UrlFault::NotAbsolute)?;
     let path = after.split(['?', '#']).next().unwrap_or_default();
     if authority.is_empty() {
-        return Err(PlaceFault::NotAbsolute);
+        return Err(UrlFault::NotAbsolute);
     }
     if is_disguised(path) || !is_well_escaped(path) {
-        return Err(PlaceFault::Disguised);
+        return Err(UrlFault::Disguised);
     }
     let read = |slashes| {
         let text = format!("{scheme}://{authority}{}", resolve(path, slashes));
-        Url::parse(&text).map_err(|_| PlaceFault::NotAbsolute)
+        Url::parse(&text).map_err(|_| UrlFault::NotAbsolute)
     };
     let url = read(Slashes::Kept)?;
     if !is_plain_host(authority, &url) {
-        return Err(PlaceFault::Host);
+        return Err(UrlFault::Host);
     }
     let may_differ = path.contains("//") || path.contains(';');
     let merged = may_differ.then(|| read(Slashes::Merged)).transpose()?;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use thiserror::Error;
 
 use super::disguise::{is_blank, is_disguised};
-use crate::limits::PLACE_TEXT_BYTES;
+use crate::limits::URL_OR_PATH_BYTES;
 
 /// The list of a `path_in`.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ fn read_path(text: &str) -> Result<(), DirectoryFault> {
     if text.is_empty() {
         return Err(DirectoryFault::Empty);
     }
-    if text.len() > PLACE_TEXT_BYTES {
+    if text.len() > URL_OR_PATH_BYTES {
         return Err(DirectoryFault::TooLong);
     }
     // A server that trims white space would treat ` /etc` as absolute.

@@ -22,7 +22,7 @@ use crate::model::Find;
 const PROSE: [&str; 5] = ["data", "description", "instructions", "message", "title"];
 
 /// The state of applying the rules of `*` to one document.
-struct Describing<'p> {
+struct DescriptionFilter<'p> {
     searches: Vec<RuleSearch<'p>>,
     /// Ranges of the document, in order, each with its replacement JSON.
     edits: Vec<(Range<usize>, String)>,
@@ -36,12 +36,12 @@ impl Policy {
     /// If `*` has labels, the server's `instructions` are emptied: counting them would give every
     /// user the label merely for connecting. A message that cannot be parsed becomes an empty
     /// string.
-    pub fn describing_response(&self, message: &[u8]) -> Option<String> {
+    pub fn filter_unrecorded_response(&self, message: &[u8]) -> Option<String> {
         let star = Some(self.inspection(None)).filter(|star| !star.is_empty())?;
         let Some(json) = str::from_utf8(message).ok().and_then(read) else {
             return Some(String::new());
         };
-        let mut describing = Describing::new(star);
+        let mut describing = DescriptionFilter::new(star);
         let bodies = json.root().entries();
         for (_, body) in bodies.filter(|(key, _)| !key.is_str("id") && !key.is_str("jsonrpc")) {
             for (key, value) in body.entries() {
@@ -70,7 +70,7 @@ impl Policy {
     /// address.
     pub fn listed_tool(&self, tool: &str, definition: &str) -> Option<String> {
         let json = read(definition)?;
-        let mut describing = Describing::new(self.inspection(None));
+        let mut describing = DescriptionFilter::new(self.inspection(None));
         for (key, value) in json.root().entries() {
             if key.is_str("outputSchema") && self.inspection(Some(tool)).redacts() {
                 let kind = value
@@ -111,7 +111,7 @@ fn allows_instructions(star: Inspection<'_>, instructions: Value<'_>) -> bool {
         && !rules.any(|rule| matches!(rule.find, Find::Size(most) if bytes > most))
 }
 
-impl<'p> Describing<'p> {
+impl<'p> DescriptionFilter<'p> {
     fn new(star: Inspection<'p>) -> Self {
         let rules = star.plans().flat_map(|plan| &plan.results);
         Self {

@@ -9,12 +9,12 @@ pub const LABELS_KEY: &str = "tollbook/labels";
 
 /// The closing brace of a result's `_meta`, or of a result that has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LabelsPlace {
+pub struct LabelsInsertionPoint {
     brace: usize,
     has_meta: bool,
 }
 
-impl LabelsPlace {
+impl LabelsInsertionPoint {
     /// Returns `None` unless the target is a non-empty object without labels from the server.
     pub(super) fn of(message: Value<'_>) -> Option<Self> {
         let result = message.get("result")?;

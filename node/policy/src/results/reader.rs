@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-use crate::json::{self, Json, ProfileLimits, Spare, Value};
+use crate::json::{self, Json, ProfileLimits, TapeBuffers, Value};
 use crate::limits::{RESULT_DEPTH, RESULT_NODES};
 
 pub(super) const LIMITS: ProfileLimits = ProfileLimits {
@@ -18,7 +18,7 @@ pub(super) const LIMITS: ProfileLimits = ProfileLimits {
 #[derive(Default)]
 pub struct ResultReader {
     last: Option<Json>,
-    tape: Spare,
+    tape: TapeBuffers,
 }
 
 impl core::fmt::Debug for ResultReader {

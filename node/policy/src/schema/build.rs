@@ -11,7 +11,9 @@ use core::mem;
 use regex_automata::util::pool::Pool;
 
 use super::references::References;
-use super::{INTEGER, KeywordCheck, NodeIndex, Properties, PropertyName, Schema, Unusable};
+use super::{
+    INTEGER, KeywordCheck, NodeIndex, Properties, PropertyName, Schema, UnusableSchemaPart,
+};
 use crate::constant::number;
 use crate::finding::{pointer_of, shortened};
 use crate::fold::folded;
@@ -51,14 +53,14 @@ struct SchemaBuilder<'d> {
     compiler: Compiler,
     patterns: Vec<SchemaPattern>,
     pattern_indexes: BTreeMap<String, Built<usize>>,
-    unchecked: (Vec<Unusable>, usize),
+    unchecked: (Vec<UnusableSchemaPart>, usize),
 }
 
 impl Schema {
     /// Compiles a schema, and adds the bytes that this generates to `cost`. Fails only if the text
     /// is not a schema at all.
-    pub fn compile(text: &str, cost: &mut usize) -> Result<Self, Unusable> {
-        let whole = |keyword: &str, why| Unusable {
+    pub fn compile(text: &str, cost: &mut usize) -> Result<Self, UnusableSchemaPart> {
+        let whole = |keyword: &str, why| UnusableSchemaPart {
             keyword: keyword.into(),
             place: String::new(),
             why,
@@ -168,7 +170,7 @@ impl<'d> SchemaBuilder<'d> {
         let (listed, count) = &mut self.unchecked;
         *count += 1;
         if listed.len() < UNCHECKED_LISTED_MAX {
-            listed.push(Unusable {
+            listed.push(UnusableSchemaPart {
                 keyword: shortened(keyword),
                 place: shortened(&pointer_of(self.root, schema.offset())),
                 why,

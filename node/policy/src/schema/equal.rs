@@ -3,7 +3,7 @@
 
 use alloc::collections::BTreeSet;
 
-use crate::constant::{is_read_alike, number};
+use crate::constant::{has_only_exact_numbers, number};
 use crate::digest::digest;
 use crate::json::{Kind, Value};
 
@@ -56,7 +56,7 @@ pub(super) fn all(mut answers: impl Iterator<Item = Option<bool>>) -> Option<boo
 
 fn hash(value: Value<'_>, steps: &mut usize) -> Option<[u8; 32]> {
     *steps = steps.checked_sub(16 + value.span().len())?;
-    is_read_alike(value).then(|| digest(value))
+    has_only_exact_numbers(value).then(|| digest(value))
 }
 
 fn is_same_text(one: Value<'_>, two: Value<'_>) -> bool {

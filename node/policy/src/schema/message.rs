@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{KeywordCheck, Misfit, Schema};
+use super::{KeywordCheck, Schema, SchemaViolation};
 use crate::finding::{masked_pointer_of, pointer_of, shortened};
 use crate::json::Value;
 
@@ -14,7 +14,7 @@ const PLACE_CHARS_MAX: usize = 200;
 /// The most missing properties that a denial lists.
 const MISSING_MAX: usize = 16;
 
-impl Misfit {
+impl SchemaViolation {
     /// The message for the agent: location, keyword and missing properties. The location includes
     /// keys from the call.
     pub(crate) fn message(self, schema: Option<&Schema>, arguments: Value<'_>) -> String {

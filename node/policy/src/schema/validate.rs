@@ -8,7 +8,7 @@ use core::mem;
 use core::ops::RangeInclusive;
 
 use super::equal::{all, equal, is_unique};
-use super::{INTEGER, KeywordCheck, Misfit, NodeIndex, Properties, PropertyName, Schema};
+use super::{INTEGER, KeywordCheck, NodeIndex, Properties, PropertyName, Schema, SchemaViolation};
 use crate::constant::number;
 use crate::fold::folds_to;
 use crate::json::{Kind, Value};
@@ -27,12 +27,12 @@ struct Validation<'s> {
 
 impl Schema {
     /// Validates a value, which must meet the strict profile.
-    pub fn validate(&self, value: Value<'_>) -> Result<(), Misfit> {
+    pub fn validate(&self, value: Value<'_>) -> Result<(), SchemaViolation> {
         Validation::new(self, value).node(0, "false", value)
     }
 
     /// The `required` list that caused a failure. It is recomputed by validating again, so that a
-    /// [`Misfit`] stays small.
+    /// [`SchemaViolation`] stays small.
     #[cold]
     pub(super) fn last_required(&self, value: Value<'_>) -> &[PropertyName] {
         let mut validation = Validation::new(self, value);
@@ -44,7 +44,7 @@ impl Schema {
 
     /// Like [`Self::validate`], but also rejects top-level fields that are not declared in
     /// `properties`, either in the schema itself or in one included by `$ref` or `allOf`.
-    pub fn validate_closed(&self, value: Value<'_>) -> Result<(), Misfit> {
+    pub fn validate_closed(&self, value: Value<'_>) -> Result<(), SchemaViolation> {
         self.validate(value)?;
         let mut steps = SCHEMA_STEPS + STEPS_PER_BYTE * value.span().len();
         value.entries().try_for_each(|(key, member)| {
@@ -80,19 +80,23 @@ impl Schema {
 }
 
 /// Converts a check's outcome to a result. `fits` is `None` if it is indeterminate.
-fn verdict(fits: Option<bool>, keyword: &'static str, value: Value<'_>) -> Result<(), Misfit> {
+fn verdict(
+    fits: Option<bool>,
+    keyword: &'static str,
+    value: Value<'_>,
+) -> Result<(), SchemaViolation> {
     if fits == Some(true) {
         Ok(())
     } else {
-        Err(Misfit {
+        Err(SchemaViolation {
             indeterminate: fits.is_none(),
             ..doubt(keyword, value)
         })
     }
 }
 
-fn doubt(keyword: &'static str, value: Value<'_>) -> Misfit {
-    Misfit {
+fn doubt(keyword: &'static str, value: Value<'_>) -> SchemaViolation {
+    SchemaViolation {
         keyword,
         indeterminate: true,
         at: u32::try_from(value.offset()).unwrap_or(0),
@@ -131,7 +135,7 @@ impl<'s> Validation<'s> {
         index: NodeIndex,
         under: &'static str,
         value: Value<'_>,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), SchemaViolation> {
         let checks = self
             .schema
             .nodes
@@ -148,7 +152,7 @@ impl<'s> Validation<'s> {
         // Numbers cannot use the shortcut below, because their type check depends on their digits.
         let plain_type = u8::from(value.kind() != Kind::Number) << value.kind() as u8;
         self.depth += 1;
-        let judged = checks.iter().try_for_each(|(keyword, check)| {
+        let evaluated = checks.iter().try_for_each(|(keyword, check)| {
             // Shortcut for the most common check by far, to avoid the call.
             if matches!(check, KeywordCheck::Type(bits) if bits & plain_type != 0) {
                 return Ok(());
@@ -157,7 +161,7 @@ impl<'s> Validation<'s> {
             self.check(if is_false { under } else { keyword }, check, value)
         });
         self.depth -= 1;
-        judged
+        evaluated
     }
 
     /// Whether the value matches a subschema. `None` if that depends on an unchecked part.
@@ -166,11 +170,11 @@ impl<'s> Validation<'s> {
         index: NodeIndex,
         under: &'static str,
         value: Value<'_>,
-    ) -> Result<Option<bool>, Misfit> {
+    ) -> Result<Option<bool>, SchemaViolation> {
         let outer = mem::take(&mut self.is_assumed);
-        let judged = self.node(index, under, value);
+        let evaluated = self.node(index, under, value);
         let is_assumed = mem::replace(&mut self.is_assumed, outer);
-        match judged {
+        match evaluated {
             Err(misfit) if misfit.indeterminate => Err(misfit),
             Err(_) => Ok(Some(false)),
             Ok(()) => Ok((!is_assumed).then_some(true)),
@@ -182,7 +186,7 @@ impl<'s> Validation<'s> {
         keyword: &'static str,
         check: &'s KeywordCheck,
         value: Value<'_>,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), SchemaViolation> {
         let fits = match (check, value.kind()) {
             (KeywordCheck::All(nodes), _) => {
                 return nodes
@@ -296,7 +300,7 @@ impl<'s> Validation<'s> {
         keyword: &'static str,
         pairs: impl Iterator<Item = (NodeIndex, Value<'d>)>,
         wanted: &RangeInclusive<u64>,
-    ) -> Result<bool, Misfit> {
+    ) -> Result<bool, SchemaViolation> {
         let (mut least, mut most) = (0, 0);
         for (at, value) in pairs {
             let fits = self.fits(at, keyword, value)?;
@@ -342,8 +346,12 @@ impl<'s> Validation<'s> {
 
     // Not inlined, to keep the stack frames of the other checks small.
     #[inline(never)]
-    fn properties(&mut self, properties: &Properties, object: Value<'_>) -> Result<(), Misfit> {
-        let (named, mut judged) = (&properties.named, Ok(()));
+    fn properties(
+        &mut self,
+        properties: &Properties,
+        object: Value<'_>,
+    ) -> Result<(), SchemaViolation> {
+        let (named, mut evaluated) = (&properties.named, Ok(()));
         // Fields mostly come in the schema's order, so try the next property first.
         let mut in_order = named.iter();
         // Keep scanning after a failure: a server may read a similar key in place of the failed
@@ -358,10 +366,10 @@ impl<'s> Validation<'s> {
             if own.is_none() && named.iter().any(|(name, _)| folds_to(key, &name.folded)) {
                 return Err(in_doubt());
             }
-            judged =
-                judged.and_then(|()| self.member(properties, own.map(|(_, at)| *at), key, member));
+            evaluated = evaluated
+                .and_then(|()| self.member(properties, own.map(|(_, at)| *at), key, member));
         }
-        judged
+        evaluated
     }
 
     fn member(
@@ -370,7 +378,7 @@ impl<'s> Validation<'s> {
         own: Option<NodeIndex>,
         key: Value<'_>,
         member: Value<'_>,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), SchemaViolation> {
         if let Some(at) = own
             && let Err(misfit) = self.node(at, "properties", member)
         {
@@ -401,8 +409,8 @@ impl<'s> Validation<'s> {
         &mut self,
         default: Option<&u32>,
         member: Value<'_>,
-        misfit: Misfit,
-    ) -> Result<(), Misfit> {
+        misfit: SchemaViolation,
+    ) -> Result<(), SchemaViolation> {
         let default = default.map(|index| self.schema.json.value(*index));
         if default.and_then(|one| equal(one, member, &mut self.steps)) != Some(true) {
             return Err(misfit);

@@ -57,7 +57,7 @@ fn a_tools_fields_come_before_the_sections_and_capture_before_the_level() {
 }
 
 #[test]
-fn only_the_new_fields_need_a_new_cluster() {
+fn only_capture_and_required_need_an_upgraded_cluster() {
     for (audit, names, captures) in [
         ("{}", false, false),
         (r#"{"tools":{"t":{"level":"sealed"}}}"#, false, true),
@@ -67,7 +67,7 @@ fn only_the_new_fields_need_a_new_cluster() {
     ] {
         let policy = load(&policy(audit));
         assert_eq!(
-            (policy.names_capture(), policy.captures()),
+            (policy.uses_capture_fields(), policy.captures()),
             (names, captures),
             "{audit}"
         );

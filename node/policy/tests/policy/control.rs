@@ -18,9 +18,9 @@ fn rule(path: &str, op: &str, value: impl Into<Value>) -> Value {
     json!({"conditions": [{"path": path, "op": op, "value": value.into()}]})
 }
 
-fn asking(over: u32, time: &str, people: u8) -> Value {
+fn asking(over: u32, time: &str, approver_count: u8) -> Value {
     let mut rule = rule("args.n", "gt", over);
-    (rule["ask"], rule["people"]) = (time.into(), people.into());
+    (rule["ask"], rule["people"]) = (time.into(), approver_count.into());
     rule
 }
 
@@ -29,7 +29,7 @@ fn result(find: &str, action: &str) -> Value {
 }
 
 #[test]
-fn a_wrong_word_is_refused_with_its_place() {
+fn an_invalid_tool_control_field_is_rejected_with_its_location() {
     let with = |find, key: &str, value: Value| {
         let rule = json!({"find": find, "do": "redact", key: value});
         json!({"results": [rule]})
@@ -81,7 +81,7 @@ fn approved_by(name: &str, count: u8) -> String {
 }
 
 #[test]
-fn approvers_and_people_are_the_same_field() {
+fn approvers_and_its_older_name_are_the_same_field() {
     let [new, old] = ["approvers", "people"].map(|name| approved_by(name, 2));
     let digest = |text: &str| check(text).unwrap().digest();
     assert_eq!(digest(&new), digest(&old));
@@ -104,7 +104,7 @@ fn approvers_and_people_are_the_same_field() {
 }
 
 #[test]
-fn a_rule_with_both_approvers_and_people_is_refused() {
+fn a_rule_with_approvers_and_its_older_name_is_rejected() {
     let mut both = asking(1, "1h", 2);
     both["approvers"] = 2.into();
     let found = check(&document(&json!({"deny_if": [both]}))).unwrap_err();
@@ -158,7 +158,7 @@ fn rules_without_effect_are_warned_of() {
 }
 
 #[test]
-fn each_word_tightens_and_its_removal_loosens() {
+fn adding_a_tool_control_field_tightens_and_removing_it_loosens() {
     let deny_if = |rule: Value| json!({"deny_if": [rule]});
     for (loose, tight) in [
         (json!({}), json!({"schema": "match"})),
@@ -196,7 +196,7 @@ fn a_redaction_before_those_of_all_tools_is_no_tightening() {
 }
 
 #[test]
-fn only_annotations_are_text_of_a_definition() {
+fn the_shape_digest_ignores_only_titles_and_descriptions() {
     for (member, same) in [
         (r#""_meta":{"a":"X"},"icons":["X"]"#, (true, true)),
         (r#""description":"X","title":"X""#, (false, true)),

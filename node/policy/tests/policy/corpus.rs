@@ -9,7 +9,7 @@ use std::path::Path;
 
 use tollbook_policy::json::{ParseErrorKind, ProfileErrorKind, ProfileLimits, Value, parse};
 use tollbook_policy::{
-    AuditLevel, Cause, Counters, Explanation, MethodVerdict, Policy, check, method_without_policy,
+    AuditLevel, Cause, Counters, Explanation, MethodDecision, Policy, check, method_without_policy,
 };
 
 use crate::common::{load, resolve, rows, run, text};
@@ -101,23 +101,23 @@ fn method(policy: &Policy, row: Value<'_>) -> &'static str {
         (None, None, None) => panic!("nobody asks: {}", row.raw()),
     };
     match verdict {
-        MethodVerdict::Allow(permit) => {
+        MethodDecision::Allow(permit) => {
             assert!(permit.charges().is_empty());
             "allow"
         }
-        MethodVerdict::Call => "call",
-        MethodVerdict::Deny(Cause::Method { listed: true }) => "/methods/deny",
-        MethodVerdict::Deny(Cause::Method { listed: false }) => "/default",
-        MethodVerdict::Deny(Cause::NoPolicy) => "no policy",
-        MethodVerdict::Deny(
+        MethodDecision::Call => "call",
+        MethodDecision::Deny(Cause::Method { listed: true }) => "/methods/deny",
+        MethodDecision::Deny(Cause::Method { listed: false }) => "/default",
+        MethodDecision::Deny(Cause::NoPolicy) => "no policy",
+        MethodDecision::Deny(
             Cause::Default
             | Cause::Hidden
             | Cause::Rule { .. }
             | Cause::Pin { .. }
             | Cause::Schema { .. },
         ) => "a tool's rule",
-        MethodVerdict::Drop => "drop",
-        MethodVerdict::Pass => "pass",
+        MethodDecision::Drop => "drop",
+        MethodDecision::Pass => "pass",
     }
 }
 
@@ -228,12 +228,12 @@ fn limits_are_charged_as_the_contract_says() {
 }
 
 #[test]
-fn what_goes_beyond_the_published_language_does_as_it_says() {
+fn language_extensions_behave_as_specified() {
     assert!(run_file(include_str!("../corpus/beyond.jsonl")) > 80);
 }
 
 #[test]
-fn no_known_way_around_an_address_or_directory_is_open() {
+fn known_url_and_path_bypasses_are_denied() {
     assert!(run_file(include_str!("../corpus/url-bypasses.jsonl")) > 400);
     assert!(run_file(include_str!("../corpus/path-bypasses.jsonl")) > 250);
 }

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::process::Command;
 
-use tollbook_fuzz::{Dice, Outcome, Spelling, Tree};
+use tollbook_fuzz::{EncodingStyle, Outcome, SeededRng, Tree};
 use tollbook_policy::{Counters, Policy};
 
 use crate::common::{document, load, rows, run};
@@ -17,7 +17,7 @@ const CHILD: &str = "TOLLBOOK_DETERMINISM_CHILD";
 const PREFIX: &str = "verdict ";
 
 /// Shuffles the keys of objects at every depth, and leaves lists in order.
-fn shuffled(tree: &Tree, dice: &mut Dice) -> Tree {
+fn shuffled(tree: &Tree, dice: &mut SeededRng) -> Tree {
     match tree {
         Tree::Array(elements) => {
             Tree::Array(elements.iter().map(|one| shuffled(one, dice)).collect())
@@ -46,19 +46,19 @@ fn said(policy: &Policy, counters: &mut Counters, tool: &str, args: Option<&str>
 fn the_order_of_keys_and_their_spelling_change_nothing() {
     let mut count = 0;
     for seed in 0..POLICIES {
-        let mut dice = Dice::new(seed);
+        let mut dice = SeededRng::new(seed);
         let tree = generate::policy(&mut dice);
-        let policy = load(&tree.write(Spelling::Plain));
-        let other = load(&shuffled(&tree, &mut dice).write(Spelling::Odd));
+        let policy = load(&tree.write(EncodingStyle::Plain));
+        let other = load(&shuffled(&tree, &mut dice).write(EncodingStyle::Odd));
         assert_eq!(policy.digest(), other.digest());
         assert_eq!(policy.rules(), other.rules());
         assert_eq!(policy.limits(), other.limits());
         let (mut one, mut two) = (Counters::new(), Counters::new());
         for _ in 0..CALLS {
             let (tool, args) = generate::call(&mut dice, &tree);
-            let plain = args.as_ref().map(|args| args.write(Spelling::Plain));
+            let plain = args.as_ref().map(|args| args.write(EncodingStyle::Plain));
             let odd = args.as_ref().map(|args| shuffled(args, &mut dice));
-            let odd = odd.map(|args| args.write(Spelling::Odd));
+            let odd = odd.map(|args| args.write(EncodingStyle::Odd));
             let one = said(&policy, &mut one, tool, plain.as_deref());
             let two = said(&other, &mut two, tool, odd.as_deref());
             assert_eq!(one, two, "{tool} {plain:?}\n{odd:?}\n{tree:?}");
@@ -69,17 +69,17 @@ fn the_order_of_keys_and_their_spelling_change_nothing() {
 }
 
 /// This process's decisions on generated calls and on the corpus rows, one per line.
-fn verdicts() -> String {
+fn decisions() -> String {
     let mut lines = String::new();
     for seed in 0..POLICIES {
-        let mut dice = Dice::new(seed);
+        let mut dice = SeededRng::new(seed);
         let tree = generate::policy(&mut dice);
-        let policy = load(&tree.write(Spelling::Plain));
+        let policy = load(&tree.write(EncodingStyle::Plain));
         let mut counters = Counters::new();
         writeln!(lines, "{PREFIX}{:?}", policy.digest()).expect("strings grow");
         for _ in 0..CALLS {
             let (tool, args) = generate::call(&mut dice, &tree);
-            let args = args.map(|args| args.write(Spelling::Plain));
+            let args = args.map(|args| args.write(EncodingStyle::Plain));
             let said = said(&policy, &mut counters, tool, args.as_deref());
             writeln!(lines, "{PREFIX}{said}").expect("strings grow");
         }
@@ -113,7 +113,7 @@ fn verdicts() -> String {
 
 #[test]
 fn another_process_says_the_same() {
-    let ours = verdicts();
+    let ours = decisions();
     if std::env::var_os(CHILD).is_some() {
         print!("\n{ours}");
         return;

@@ -139,7 +139,7 @@ fn condition(op: &str, value: &str) -> String {
 }
 
 #[test]
-fn a_value_that_moves_has_a_direction_where_it_is_certain() {
+fn a_changed_value_has_a_direction_if_its_effect_is_certain() {
     for (op, old, new, in_require) in [
         ("lte", "1", "2", "loosens"),
         ("lt", "2", "1", "tightens"),

@@ -82,7 +82,7 @@ fn every_change_changes_the_digest() {
 }
 
 #[test]
-fn an_empty_list_that_says_nothing_has_no_part_in_the_digest() {
+fn an_empty_list_without_effect_does_not_change_the_digest() {
     let digest = |text: &str| load(text).digest();
     let plain = r#"{"version":"1","methods":{},"tools":{"*":{},"a":{"only":["x"],"require":[
         {"conditions":[{"path":"args.x","op":"exists"}]}]},"hide":{}}}"#;
@@ -449,7 +449,7 @@ fn spelt(tree: &Tree, ways: &[u8]) -> String {
 }
 
 #[test]
-fn the_example_of_the_page_is_as_it_says() {
+fn the_example_in_format_md_is_correct() {
     let page = include_str!("../../FORMAT.md");
     let fence = |tag: &str| {
         let begins = format!("```{tag}\n");
@@ -506,7 +506,7 @@ fn ways() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
     #[test]
-    fn any_spelling_of_any_policy_has_the_digest_of_the_page(
+    fn any_spelling_of_any_policy_has_the_specified_digest(
         text in strategies::policy(), one in ways(), two in ways()
     ) {
         let tree = Tree::of(document(&text).root());

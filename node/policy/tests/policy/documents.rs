@@ -84,7 +84,7 @@ fn lines(file: &str) -> Vec<String> {
 }
 
 #[test]
-fn texts_that_are_no_json_are_refused_as_serde_json_does() {
+fn invalid_json_is_rejected_as_by_serde_json() {
     for text in lines(include_str!("../corpus/not-json.txt")) {
         assert!(read(&text).is_err(), "{text}");
         compare(&text);
@@ -100,7 +100,7 @@ fn texts_that_are_json_are_read_as_serde_json_does() {
 }
 
 #[test]
-fn what_servers_could_read_differently_is_refused() {
+fn ambiguous_json_is_rejected() {
     use ProfileErrorKind as Kind;
     for (text, kind) in [
         (r#"{"a":1,"a":1}"#, Kind::DuplicateKey),

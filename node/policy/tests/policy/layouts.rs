@@ -99,7 +99,7 @@ proptest! {
 }
 
 #[test]
-fn members_have_the_order_of_the_documentation_and_short_ones_one_line() {
+fn fields_are_in_documentation_order_and_short_values_stay_on_one_line() {
     let text = r#"{"tools":{"b":{"limits":[{"max":1e1,"on_deny":"no","scope":"grant","window":"day",
         "counter":"c"}],"require":[{
         "on_deny":"A message that is so long that the rule has no room on one line.",
@@ -135,7 +135,7 @@ fn members_have_the_order_of_the_documentation_and_short_ones_one_line() {
 }
 
 #[test]
-fn what_does_not_fit_is_broken_where_it_can_be() {
+fn long_lines_are_broken_where_possible() {
     let names: Vec<String> = (0..9)
         .map(|n| format!("\"a_rather_long_tool_{n}\""))
         .collect();

@@ -126,7 +126,7 @@ fn tool(require: &[String], deny_if: &[String]) -> String {
 }
 
 #[test]
-fn rules_that_never_decide_never_do_in_any_policy_of_few_conditions() {
+fn rule_warnings_agree_with_decisions_in_all_small_policies() {
     let mut warned = 0;
     for one in CONDITIONS {
         for two in CONDITIONS {
@@ -217,7 +217,7 @@ fn denying(op: &str, value: &str) -> String {
 }
 
 #[test]
-fn a_text_that_hardly_matches_what_was_meant_gets_a_warning() {
+fn a_literal_that_is_unlikely_to_match_gets_a_warning() {
     for (members, said) in [
         (
             r#""hide":["delete_*"]"#.to_owned(),
@@ -277,7 +277,7 @@ fn a_text_that_hardly_matches_what_was_meant_gets_a_warning() {
 }
 
 #[test]
-fn a_text_that_means_itself_gets_no_warning() {
+fn an_intentional_literal_gets_no_warning() {
     for (op, value) in [
         ("in", r#"["%PATH%","up 50%","DROP TABLE a;"]"#),
         ("contains", r#""count(*)""#),

@@ -18,6 +18,8 @@ mod digests;
 #[cfg(test)]
 mod documents;
 #[cfg(test)]
+mod finding_locations;
+#[cfg(test)]
 mod layouts;
 #[cfg(test)]
 mod lints;
@@ -28,15 +30,13 @@ mod oracle;
 #[cfg(test)]
 mod places;
 #[cfg(test)]
+mod published;
+#[cfg(test)]
 mod results;
 #[cfg(test)]
 mod schemas;
 #[cfg(test)]
-mod seeds;
-#[cfg(test)]
 mod sizes;
-#[cfg(test)]
-mod spots;
 #[cfg(test)]
 mod strategies;
 #[cfg(test)]

@@ -128,12 +128,12 @@ fn hold(text: &str) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
     #[test]
-    fn a_mutant_is_refused_in_its_place_or_decides(text in mutant()) {
+    fn a_mutated_policy_loads_or_has_located_errors(text in mutant()) {
         hold(&text);
     }
 
     #[test]
-    fn any_text_is_refused_in_its_place(text in any::<String>()) {
+    fn arbitrary_text_has_located_errors(text in any::<String>()) {
         hold(&text);
     }
 }

@@ -11,8 +11,8 @@ mod place;
 
 use std::collections::BTreeMap;
 
-use tollbook_fuzz::{Dice, Spelling, Tree};
-use tollbook_policy::{Counters, MethodVerdict, Policy};
+use tollbook_fuzz::{EncodingStyle, SeededRng, Tree};
+use tollbook_policy::{Counters, MethodDecision, Policy};
 
 use self::naive::{By, Denial};
 use crate::common::{document, load, run};
@@ -64,15 +64,15 @@ fn compiled_and_naive_agree() {
     let mut tally: BTreeMap<Option<By>, u64> = BTreeMap::new();
     let mut decisions = 0;
     for seed in 0..wanted.div_ceil(CALLS) {
-        let mut dice = Dice::new(seed);
+        let mut dice = SeededRng::new(seed);
         let tree = generate::policy(&mut dice);
-        let text = tree.write(Spelling::Plain);
+        let text = tree.write(EncodingStyle::Plain);
         let policy = load(&text);
         methods_agree(&policy, &tree, &text);
         let (mut counters, mut used) = (Counters::new(), naive::Used::new());
         for _ in 0..CALLS {
             let (tool, args) = generate::call(&mut dice, &tree);
-            let args_text = args.as_ref().map(|args| args.write(Spelling::Plain));
+            let args_text = args.as_ref().map(|args| args.write(EncodingStyle::Plain));
             let args_read = args_text.as_deref().map(document);
             let args_read = args_read.as_ref().map(|args| args.root());
             let what = || format!("seed {seed}: {tool} {args_text:?}\n{text}");
@@ -135,7 +135,7 @@ fn methods_agree(policy: &Policy, tree: &Tree, text: &str) {
         ("sampling/createMessage", false),
     ] {
         let allowed = known && !lists("deny", name) && (lists("allow", name) || by_default);
-        let ours = matches!(policy.method(name), MethodVerdict::Allow(_));
+        let ours = matches!(policy.method(name), MethodDecision::Allow(_));
         assert_eq!(ours, allowed, "{name}\n{text}");
     }
     for name in [
@@ -145,7 +145,7 @@ fn methods_agree(policy: &Policy, tree: &Tree, text: &str) {
         "resources/read",
     ] {
         let allowed = name != "resources/read" && lists("allow", name) && !lists("deny", name);
-        let ours = matches!(policy.server_request(name), MethodVerdict::Allow(_));
+        let ours = matches!(policy.server_request(name), MethodDecision::Allow(_));
         assert_eq!(ours, allowed, "{name}\n{text}");
     }
     for name in [
@@ -156,13 +156,13 @@ fn methods_agree(policy: &Policy, tree: &Tree, text: &str) {
         "logging/setLevel",
     ] {
         assert!(
-            matches!(policy.method(name), MethodVerdict::Pass),
+            matches!(policy.method(name), MethodDecision::Pass),
             "{name}\n{text}"
         );
     }
     assert!(matches!(
         policy.method("notifications/unheard_of"),
-        MethodVerdict::Drop
+        MethodDecision::Drop
     ));
-    assert!(matches!(policy.method("tools/call"), MethodVerdict::Call));
+    assert!(matches!(policy.method("tools/call"), MethodDecision::Call));
 }

@@ -263,7 +263,7 @@ fn an_accepted_address_is_the_same_to_a_generic_reader() {
 }
 
 #[test]
-fn an_accepted_path_is_below_for_whoever_normalises_or_decodes() {
+fn an_accepted_path_stays_inside_after_normalising_or_decoding() {
     let policy = requires("path_in", r#"["/srv/data","docs/"]"#);
     for_accepted(&policy, PATHS, |text| {
         for reading in [

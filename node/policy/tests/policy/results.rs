@@ -7,7 +7,7 @@ use proptest::test_runner::Config;
 use regex_automata::meta::Regex;
 use serde_json::{Value, json};
 
-use tollbook_policy::{Delivery, Examined, Policy, ResultReader, check};
+use tollbook_policy::{Delivery, FilterOutcome, Policy, ResultReader, check};
 
 use crate::control::document;
 
@@ -23,7 +23,7 @@ fn pattern(value: &str) -> Value {
     json!({"find": "regex", "value": value, "do": "redact"})
 }
 
-fn examine(policy: &Policy, result: &impl std::fmt::Display) -> Examined {
+fn examine(policy: &Policy, result: &impl std::fmt::Display) -> FilterOutcome {
     policy
         .inspection(Some("t"))
         .examine(format!(r#"{{"id":"1","result":{result}}}"#).as_bytes())
@@ -96,7 +96,7 @@ fn exceptions_are_read_as_addresses_and_hosts() {
 }
 
 #[test]
-fn words_of_the_protocol_are_no_text_and_keys_of_data_withhold() {
+fn protocol_keywords_are_ignored_and_a_match_in_a_data_key_blocks() {
     let policy = policy(&[pattern("text|complete")]);
     let plain = examine(
         &policy,
@@ -127,7 +127,7 @@ fn words_of_the_protocol_are_no_text_and_keys_of_data_withhold() {
 }
 
 #[test]
-fn texts_that_are_made_to_take_long_come_to_an_end() {
+fn searches_of_hostile_texts_terminate() {
     let all = policy(&["hidden", "secrets_v2", "urls", "emails"].map(redact));
     for (piece, is_found) in [
         ("eyJ-", false),
@@ -210,7 +210,7 @@ fn labels_alone_count_the_text_that_rules_would_see() {
 }
 
 #[test]
-fn a_message_is_never_judged_by_the_one_that_was_read_before() {
+fn a_reused_reader_never_filters_the_previous_message() {
     let policy = policy(&[redact("emails")]);
     let inspection = policy.inspection(Some("t"));
     let messages: [&[u8]; 6] = [

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use tollbook_policy::json::{ProfileLimits, parse_syntax};
-use tollbook_policy::{Counters, Pin, Schema, Unusable, check};
+use tollbook_policy::{Counters, Pin, Schema, UnusableSchemaPart, check};
 
 use crate::control::{document, read};
 
@@ -25,13 +25,13 @@ fn verdict(schema: &str, data: &str) -> String {
     }
 }
 
-fn first_unchecked(schema: &str) -> Option<Unusable> {
+fn first_unchecked(schema: &str) -> Option<UnusableSchemaPart> {
     let schema = Schema::compile(schema, &mut 0).ok()?;
     schema.unchecked().0.first().cloned()
 }
 
 /// Whether there is a documented reason why a case of the suite is not checked.
-fn may_stay_unjudged(verdict: &str, schema: &str) -> bool {
+fn may_stay_unevaluated(verdict: &str, schema: &str) -> bool {
     let has_any = |texts: &[&str]| texts.iter().any(|text| schema.contains(text));
     match verdict {
         // The suite's own server, and the schemas of the dialects.
@@ -53,7 +53,7 @@ fn may_stay_unjudged(verdict: &str, schema: &str) -> bool {
 /// The suite is by Julian Berman and others (MIT). `make test` fetches it and sets the variable.
 #[test]
 #[ignore = "needs TOLLBOOK_SCHEMA_SUITE; `make test` runs it"]
-fn no_verdict_is_opposite_to_the_public_suite() {
+fn no_result_contradicts_the_public_suite() {
     let suite = std::env::var_os("TOLLBOOK_SCHEMA_SUITE").expect("the suite's folder is named");
     for (draft, dialect) in [
         ("draft2020-12", "{"),
@@ -94,16 +94,16 @@ fn no_verdict_is_opposite_to_the_public_suite() {
                         "{schema} {}",
                         case.raw()
                     );
-                    let is_judged = got == "valid" || got == "invalid";
+                    let is_evaluated = got == "valid" || got == "invalid";
                     assert!(
-                        is_judged || may_stay_unjudged(&got, &schema),
+                        is_evaluated || may_stay_unevaluated(&got, &schema),
                         "{got}: {schema}"
                     );
                     *counts.entry(got).or_default() += 1;
                 }
             }
         }
-        let (all, judged) = (
+        let (all, evaluated) = (
             counts.values().sum::<usize>(),
             counts["valid"] + counts["invalid"],
         );
@@ -111,13 +111,13 @@ fn no_verdict_is_opposite_to_the_public_suite() {
             .iter()
             .filter_map(|keyword| counts.get(*keyword))
             .sum();
-        println!("{draft}: {judged} of {all} judged: {counts:?}");
-        assert!(judged * 10 >= (all - excluded) * 9);
+        println!("{draft}: {evaluated} of {all} judged: {counts:?}");
+        assert!(evaluated * 10 >= (all - excluded) * 9);
     }
 }
 
 #[test]
-fn doubt_never_becomes_a_pass() {
+fn an_indeterminate_value_never_passes() {
     let text = json!({"properties": {"a": {"type": "string"}}});
     for (schema, data) in [
         (text.clone(), r#"{"A":1}"#),
@@ -139,7 +139,7 @@ fn doubt_never_becomes_a_pass() {
 }
 
 #[test]
-fn a_part_that_would_not_end_is_listed_with_its_place_or_runs_out_of_steps() {
+fn an_unbounded_schema_part_is_unchecked_or_runs_out_of_steps() {
     let patterns = (0..65).map(|n| json!({"pattern": n.to_string()}));
     for (schema, wanted) in [
         (json!({"$ref": "#"}), "`$ref` at `#` leads back"),
@@ -275,7 +275,7 @@ fn a_value_fails_only_if_it_fails_whatever_an_unchecked_part_says() {
 }
 
 #[test]
-fn what_generators_write_is_checked_as_it_is_meant() {
+fn schemas_from_common_generators_are_checked_as_intended() {
     let draft_4 = "http://json-schema.org/draft-04/schema#";
     let optional = json!({"a": {"type": "string", "default": null}});
     let (twice, inner) = (

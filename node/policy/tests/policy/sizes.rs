@@ -177,7 +177,7 @@ fn findings_are_listed_up_to_a_number() {
 /// Padding must not bypass a `deny_if`.
 #[test]
 fn an_address_or_path_too_long_to_read_is_indeterminate() {
-    let limit = limits::PLACE_TEXT_BYTES;
+    let limit = limits::URL_OR_PATH_BYTES;
     for (operator, list, start) in [
         ("path_in", r#"["/etc"]"#, "/etc/"),
         ("url_in", r#"["https://a.example/"]"#, "https://a.example/?"),

@@ -166,7 +166,7 @@ fn consistent(condition: &TracedCondition<'_, '_>, args: Option<Value<'_>>) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
     #[test]
-    fn a_trace_tells_what_is_decided(
+    fn a_trace_agrees_with_the_decision(
         text in policy(),
         calls in prop::collection::vec(call(), 8),
     ) {

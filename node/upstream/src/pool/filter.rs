@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http_body::Body as _;
 
 use super::ReplyBody;
-use crate::Broken;
+use crate::ResponseReadError;
 
 /// Changes a body, chunk by chunk.
 pub(crate) trait BodyFilter: Send + Sync {
@@ -46,7 +46,7 @@ impl FilteredBody {
     pub(super) fn poll_next(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<Result<Option<Bytes>, Broken>> {
+    ) -> Poll<Result<Option<Bytes>, ResponseReadError>> {
         while !self.is_done() {
             if std::mem::take(&mut self.yields) {
                 cx.waker().wake_by_ref();
@@ -59,7 +59,7 @@ impl FilteredBody {
                 self.input = data.unwrap_or_default();
             }
             let made = self.filter.step(&mut self.input, self.is_last);
-            let made = made.map_err(Broken::Undecodable)?;
+            let made = made.map_err(ResponseReadError::Undecodable)?;
             self.yields = !self.input.is_empty();
             if !made.is_empty() {
                 return Poll::Ready(Ok(Some(made)));

@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use super::Lease;
 use super::filter::{BodyFilter, FilteredBody};
 use crate::clock::{Clock, Moment};
-use crate::{Broken, within};
+use crate::{ResponseReadError, within};
 
 /// The most memory that is preallocated for a body.
 const FIRST_BYTES_MAX: u64 = 64 << 10;
@@ -47,7 +47,7 @@ enum BodySource {
         server_limit: Option<Duration>,
     },
     Filtered(Box<FilteredBody>),
-    Program(Box<dyn Messages>),
+    Stdio(Box<dyn Messages>),
 }
 
 impl ReplyBody {
@@ -68,8 +68,8 @@ impl ReplyBody {
     }
 
     /// A body made of a stdio server's messages.
-    pub(crate) fn of_program(messages: impl Messages + 'static, clock: Clock) -> Self {
-        let source = BodySource::Program(Box::new(messages));
+    pub(crate) fn of_stdio(messages: impl Messages + 'static, clock: Clock) -> Self {
+        let source = BodySource::Stdio(Box::new(messages));
         Self { source, clock }
     }
 
@@ -81,12 +81,16 @@ impl ReplyBody {
     }
 
     /// The whole body, which must have at most `limit` bytes and end by `deadline`.
-    pub async fn whole(mut self, limit: usize, deadline: Moment) -> Result<Bytes, Broken> {
+    pub async fn whole(
+        mut self,
+        limit: usize,
+        deadline: Moment,
+    ) -> Result<Bytes, ResponseReadError> {
         let hint = self.size_hint();
         let bound = u64::try_from(limit).unwrap_or(u64::MAX);
         if hint.lower() > bound {
             let bytes = hint.lower();
-            return Err(Broken::TooLarge { limit, bytes });
+            return Err(ResponseReadError::TooLarge { limit, bytes });
         }
         let expected = hint.lower().min(FIRST_BYTES_MAX);
         let clock = self.clock;
@@ -99,7 +103,7 @@ impl ReplyBody {
                 let bytes = whole.len().saturating_add(data.len());
                 if bytes > limit {
                     let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-                    return Err(Broken::TooLarge { limit, bytes });
+                    return Err(ResponseReadError::TooLarge { limit, bytes });
                 }
                 // A small response arrives in one chunk, which needs no copy.
                 if whole.is_empty() && self.is_end_stream() {
@@ -114,7 +118,7 @@ impl ReplyBody {
         };
         within(clock, deadline, read)
             .await
-            .unwrap_or(Err(Broken::TimedOut))
+            .unwrap_or(Err(ResponseReadError::TimedOut))
     }
 
     /// Briefly drains the rest of the body in the background, so that its connection can be reused.
@@ -159,18 +163,18 @@ impl ReplyBody {
 
 impl Body for ReplyBody {
     type Data = Bytes;
-    type Error = Broken;
+    type Error = ResponseReadError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, ResponseReadError>>> {
         let (incoming, lease, server_limit) = match &mut self.source {
             BodySource::Filtered(filtered) => {
                 let next = filtered.poll_next(cx);
                 return next.map(|next| next.map(|data| data.map(Frame::data)).transpose());
             }
-            BodySource::Program(messages) => {
+            BodySource::Stdio(messages) => {
                 let next = messages.poll_next(cx);
                 return next.map(|next| next.map(|bytes| Ok(Frame::data(bytes))));
             }
@@ -195,7 +199,7 @@ impl Body for ReplyBody {
             Poll::Ready(Some(Err(error))) => {
                 // The connection is unusable. Dropping the lease closes it.
                 *lease = None;
-                Poll::Ready(Some(Err(Broken::from(error))))
+                Poll::Ready(Some(Err(ResponseReadError::from(error))))
             }
         }
     }
@@ -204,14 +208,14 @@ impl Body for ReplyBody {
         match &self.source {
             BodySource::Connection { incoming, .. } => incoming.is_end_stream(),
             BodySource::Filtered(filtered) => filtered.is_done(),
-            BodySource::Program(messages) => messages.is_done(),
+            BodySource::Stdio(messages) => messages.is_done(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.source {
             BodySource::Connection { incoming, .. } => incoming.size_hint(),
-            BodySource::Filtered(_) | BodySource::Program(_) => SizeHint::new(),
+            BodySource::Filtered(_) | BodySource::Stdio(_) => SizeHint::new(),
         }
     }
 }

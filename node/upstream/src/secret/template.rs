@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_needs_a_reference_or_says_that_it_is_no_secret() {
+    fn a_template_needs_a_reference_or_the_text_prefix() {
         let stored = |name: &str| TemplatePart::From(Reference::Stored(name.into()));
         let plain = |text: &'static str| TemplatePart::Text(HeaderValue::from_static(text));
         let cases = [

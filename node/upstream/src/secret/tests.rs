@@ -21,7 +21,7 @@ fn forget(secrets: &Secrets, path: &Path) {
 }
 
 #[test]
-fn definitions_are_references_and_name_no_header_of_ours() {
+fn a_header_needs_a_reference_and_an_unreserved_name() {
     use HeaderError::{Credential, Environment, Name, Ours, Relative, Shape, Unreferenced};
 
     let ours = |name: &'static str| Ours {
@@ -90,7 +90,7 @@ fn definitions_are_references_and_name_no_header_of_ours() {
 }
 
 #[test]
-fn a_secret_given_as_itself_is_not_repeated() {
+fn an_error_does_not_echo_a_literal_secret() {
     let error = FixedHeader::parse("Authorization: sk_live_1").expect_err("refused");
     assert!(!format!("{error} {error:?}").contains("sk_live_1"));
 }
@@ -122,7 +122,7 @@ fn a_value_is_read_however_it_was_saved_and_never_shown() {
 }
 
 #[test]
-fn unfit_files_are_refused_by_name() {
+fn each_kind_of_invalid_secret_file_has_its_own_error() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("token");
     let most = SECRET_BYTES_MAX;
@@ -174,7 +174,7 @@ fn unfit_files_are_refused_by_name() {
 }
 
 #[test]
-fn a_file_of_the_nodes_own_directory_is_no_credential() {
+fn a_file_in_the_data_directory_is_rejected_as_a_credential() {
     let directory = tempfile::tempdir().expect("a directory");
     let keys = directory.path().join("node/keys");
     std::fs::create_dir_all(&keys).expect("a directory");
@@ -193,7 +193,7 @@ fn a_file_of_the_nodes_own_directory_is_no_credential() {
 }
 
 #[test]
-fn a_file_is_believed_for_a_moment_and_then_looked_at_again() {
+fn a_file_is_cached_briefly_and_then_read_again() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("token");
     let reference = Reference::File(path.clone());

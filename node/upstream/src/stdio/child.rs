@@ -25,17 +25,17 @@ use tokio_util::task::TaskTracker;
 
 use tollbook_mcp::{Era, Id, sse};
 
-use super::faults::ProgramFaults;
-use super::routing::{LineRoute, OPEN_MAX, OpenQuestion, ProgramMessage, Routing};
+use super::faults::StdioFaults;
+use super::routing::{LineRoute, OPEN_MAX, RegisteredRequest, Routing, StdioMessage};
 use super::transport::InputChannel;
-use super::{MayAsk, ProcessOwner};
+use super::{ProcessOwner, ServerRequestFilter};
 use crate::clock::{Clock, Moment};
 use crate::headers::JSON;
 use crate::headers::SESSION_ID;
 use crate::mask::SecretMask;
 use crate::pool;
 use crate::secret::SentCredentials;
-use crate::{Broken, NotSent, ReplyBody, within};
+use crate::{NotSent, ReplyBody, ResponseReadError, within};
 
 /// How long a process gets to exit after its stdin is closed, before it is sent `SIGTERM`.
 const ENDS_WITHIN: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ pub(super) struct ChildStart<'a> {
     pub(super) secrets: Vec<String>,
     pub(super) mask: Option<Arc<SecretMask>>,
     pub(super) tasks: &'a TaskTracker,
-    pub(super) faults: Arc<ProgramFaults>,
+    pub(super) faults: Arc<StdioFaults>,
 }
 
 /// A message whose first byte was sent. Dropping it before the response sends the server a
@@ -106,13 +106,13 @@ struct Awaited {
     child: Arc<Child>,
     /// The request's ID as the server sees it.
     number: u64,
-    messages: mpsc::Receiver<ProgramMessage>,
+    messages: mpsc::Receiver<StdioMessage>,
     is_done: bool,
 }
 
 /// The body of a process's response: a buffered message, or events as they arrive.
 #[derive(Debug)]
-struct ProgramReply {
+struct StdioReply {
     first: Option<Bytes>,
     rest: Rest,
 }
@@ -120,7 +120,7 @@ struct ProgramReply {
 #[derive(Debug)]
 enum Rest {
     Answer(Awaited),
-    Listener(mpsc::Receiver<ProgramMessage>),
+    Listener(mpsc::Receiver<StdioMessage>),
     Nothing,
 }
 
@@ -318,8 +318,8 @@ impl Child {
     }
 
     /// Sets which requests the server may make while no client listens.
-    pub(super) fn go_by(&self, may_ask: MayAsk) {
-        self.routing().go_by(may_ask);
+    pub(super) fn set_request_filter(&self, may_ask: ServerRequestFilter) {
+        self.routing().set_request_filter(may_ask);
     }
 
     /// When the server was last used. `None` if a client is waiting or listening now.
@@ -337,7 +337,7 @@ impl Child {
         by: Moment,
     ) -> Result<SentMessage, NotSent> {
         let asked = self.routing().ask(id, method, body);
-        let Some(OpenQuestion {
+        let Some(RegisteredRequest {
             number,
             body,
             messages,
@@ -388,7 +388,7 @@ impl Child {
     /// Opens the stream for all further messages that belong to no request.
     pub(super) fn listen(&self) -> Response<ReplyBody> {
         let listener = self.routing().listen();
-        let messages = ProgramReply {
+        let messages = StdioReply {
             first: None,
             rest: Rest::Listener(listener),
         };
@@ -463,7 +463,10 @@ impl Drop for Awaited {
 
 impl SentMessage {
     /// Waits for the start of the response until `deadline`.
-    pub(crate) async fn response(self, deadline: Moment) -> Result<Response<ReplyBody>, Broken> {
+    pub(crate) async fn response(
+        self,
+        deadline: Moment,
+    ) -> Result<Response<ReplyBody>, ResponseReadError> {
         let Some(mut awaited) = self.awaited else {
             return Ok(plain(StatusCode::ACCEPTED, Bytes::new(), self.clock));
         };
@@ -472,22 +475,22 @@ impl SentMessage {
         let session = awaited.child.session.clone();
         let mut response = match first {
             Err(_late) if silent < deadline => {
-                let messages = ProgramReply {
+                let messages = StdioReply {
                     first: None,
                     rest: Rest::Answer(awaited),
                 };
                 events(messages, self.clock)
             }
-            Err(_late) => return Err(Broken::TimedOut),
-            Ok(None) => return Err(Broken::Ended),
-            Ok(Some(ProgramMessage::Event(first, _room))) => {
-                let messages = ProgramReply {
+            Err(_late) => return Err(ResponseReadError::TimedOut),
+            Ok(None) => return Err(ResponseReadError::Ended),
+            Ok(Some(StdioMessage::Event(first, _room))) => {
+                let messages = StdioReply {
                     first: Some(sse::frame(&first).into()),
                     rest: Rest::Answer(awaited),
                 };
                 events(messages, self.clock)
             }
-            Ok(Some(ProgramMessage::Last(answer))) => {
+            Ok(Some(StdioMessage::Last(answer))) => {
                 awaited.is_done = true;
                 let status = match awaited.child.era {
                     Era::Modern => status_of(&answer, self.discovers),
@@ -521,8 +524,8 @@ fn status_of(answer: &[u8], discovers: bool) -> StatusCode {
     }
 }
 
-fn events(messages: ProgramReply, clock: Clock) -> Response<ReplyBody> {
-    let mut response = Response::new(ReplyBody::of_program(messages, clock));
+fn events(messages: StdioReply, clock: Clock) -> Response<ReplyBody> {
+    let mut response = Response::new(ReplyBody::of_stdio(messages, clock));
     let kind = HeaderValue::from_static("text/event-stream");
     response.headers_mut().insert(CONTENT_TYPE, kind);
     response
@@ -531,11 +534,11 @@ fn events(messages: ProgramReply, clock: Clock) -> Response<ReplyBody> {
 /// A complete, non-streamed response.
 pub(super) fn plain(status: StatusCode, body: Bytes, clock: Clock) -> Response<ReplyBody> {
     let has_body = !body.is_empty();
-    let messages = ProgramReply {
+    let messages = StdioReply {
         first: Some(body).filter(|_| has_body),
         rest: Rest::Nothing,
     };
-    let mut response = Response::new(ReplyBody::of_program(messages, clock));
+    let mut response = Response::new(ReplyBody::of_stdio(messages, clock));
     *response.status_mut() = status;
     if has_body {
         response.headers_mut().insert(CONTENT_TYPE, JSON);
@@ -543,7 +546,7 @@ pub(super) fn plain(status: StatusCode, body: Bytes, clock: Clock) -> Response<R
     response
 }
 
-impl pool::Messages for ProgramReply {
+impl pool::Messages for StdioReply {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         if let Some(first) = self.first.take() {
             return Poll::Ready(Some(first));
@@ -554,8 +557,8 @@ impl pool::Messages for ProgramReply {
             Rest::Nothing => return Poll::Ready(None),
         };
         next.map(|message| match message? {
-            ProgramMessage::Event(line, _room) => Some(sse::frame(&line).into()),
-            ProgramMessage::Last(line) => {
+            StdioMessage::Event(line, _room) => Some(sse::frame(&line).into()),
+            StdioMessage::Last(line) => {
                 if let Rest::Answer(awaited) = &mut self.rest {
                     awaited.is_done = true;
                 }

@@ -24,16 +24,16 @@ use tollbook_mcp::{Era, Version};
 use tollbook_state::command::ServerId;
 
 use super::child::{Child, ChildStart, SentMessage, plain};
-use super::faults::ProgramFaults;
+use super::faults::StdioFaults;
 use super::legacy_sse::Events;
 use super::sandbox::shared_folder;
-use super::transport::{InputChannel, Posts};
-use super::{MayAsk, ProcessOwner, Program, ProgramFailure};
+use super::transport::{InputChannel, SseMessageEndpoint};
+use super::{ProcessOwner, ServerRequestFilter, StdioFailure, StdioServer};
 use crate::clock::{Clock, Moment};
 use crate::headers::{PROTOCOL_VERSION, SESSION_ID};
 use crate::mask::SecretMask;
 use crate::secret::{Reference, SecretError, SecretValue, Secrets, SentCredentials};
-use crate::stdio::{ProgramMode, Programs};
+use crate::stdio::{StdioMode, StdioSettings};
 use crate::{NotSent, Outgoing, Pool, ReplyBody};
 
 /// The error for a client that sends a message without a session.
@@ -48,7 +48,7 @@ const RESTART_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The folder in the data directory that has the stdio servers' own files.
 const FOLDER: &str = "programs";
 /// The running binary, even if an upgrade has replaced its file.
-const THIS_PROGRAM: &str = "/proc/self/exe";
+const THIS_BINARY: &str = "/proc/self/exe";
 /// The most processes of one grant, so that no grant can take all slots.
 const OF_ONE_GRANT_MAX: usize = 16;
 /// The node's environment variables that a stdio server inherits.
@@ -60,7 +60,7 @@ pub(crate) enum Backend<'a> {
     /// An HTTP+SSE stream.
     Events(&'a Events),
     /// A stdio process.
-    Program(&'a Program),
+    Stdio(&'a StdioServer),
 }
 
 impl<'a> Backend<'a> {
@@ -76,8 +76,8 @@ impl<'a> Backend<'a> {
                         .chain(events.target.certificate()),
                 )
             }
-            Self::Program(program) => {
-                let values = program.environment.iter();
+            Self::Stdio(stdio) => {
+                let values = stdio.environment.iter();
                 Box::new(values.flat_map(|(_, value)| value.references()))
             }
         }
@@ -95,7 +95,7 @@ pub(crate) enum Handled {
 
 /// The shared resources for reaching and starting servers.
 #[derive(Debug)]
-pub struct Means {
+pub struct UpstreamResources {
     /// Resolves references to credentials.
     pub secrets: Secrets,
     /// Connections to servers.
@@ -108,7 +108,7 @@ pub struct Means {
 /// The per-session servers of this node.
 #[derive(Debug)]
 pub(crate) struct Children {
-    settings: Programs,
+    settings: StdioSettings,
     /// The size limit for a line from a stdio server.
     line_bytes: usize,
     /// The data directory, which stdio servers must not read.
@@ -118,7 +118,7 @@ pub(crate) struct Children {
     clock: Clock,
     tasks: TaskTracker,
     all: Mutex<ChildTable>,
-    pub(crate) faults: Arc<ProgramFaults>,
+    pub(crate) faults: Arc<StdioFaults>,
 }
 
 #[derive(Debug, Default)]
@@ -136,8 +136,13 @@ struct Failing {
 }
 
 impl Children {
-    pub(crate) fn new(settings: Programs, line_bytes: usize, given: &Path, means: Means) -> Self {
-        let Means {
+    pub(crate) fn new(
+        settings: StdioSettings,
+        line_bytes: usize,
+        given: &Path,
+        means: UpstreamResources,
+    ) -> Self {
+        let UpstreamResources {
             secrets,
             pool,
             clock,
@@ -145,7 +150,7 @@ impl Children {
         } = means;
         let private = given.canonicalize();
         let private = private.unwrap_or_else(|_| given.to_owned());
-        if settings.mode == ProgramMode::Confined
+        if settings.mode == StdioMode::Sandboxed
             && let Some(folder) = shared_folder(&private)
             && !can_hide(&private)
         {
@@ -170,7 +175,7 @@ impl Children {
     }
 
     /// Whether and how this node runs stdio servers.
-    pub(crate) fn mode(&self) -> ProgramMode {
+    pub(crate) fn mode(&self) -> StdioMode {
         self.settings.mode
     }
 
@@ -179,7 +184,7 @@ impl Children {
     pub(crate) async fn send(
         &self,
         kept: Backend<'_>,
-        (holder, may_ask): (ProcessOwner, MayAsk),
+        (holder, may_ask): (ProcessOwner, ServerRequestFilter),
         outgoing: Outgoing,
         by: Moment,
         carried: &mut SentCredentials,
@@ -201,9 +206,7 @@ impl Children {
             return match kept {
                 // This makes a client of both eras fall back to the legacy one.
                 Backend::Events(_) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
-                Backend::Program(program) => {
-                    self.ask_modern(program, holder, (&body, by), carried).await
-                }
+                Backend::Stdio(stdio) => self.ask_modern(stdio, holder, (&body, by), carried).await,
             };
         }
         let Some(session) = session else {
@@ -211,7 +214,7 @@ impl Children {
                 ServerMessage::Request { id, method } if method == "initialize" => {
                     let (child, by) = self.begin(kept, holder, &headers, by).await?;
                     child.begun_with(carried.clone());
-                    child.go_by(may_ask);
+                    child.set_request_filter(may_ask);
                     child.ask(id, &method, &body, by).await.map(Handled::Sent)
                 }
                 ServerMessage::Notification { .. }
@@ -228,7 +231,7 @@ impl Children {
         if !child.is_current(carried) && method != Method::DELETE {
             return Err(NotSent::NoSession);
         }
-        child.go_by(may_ask);
+        child.set_request_filter(may_ask);
         if method == Method::DELETE {
             child.end.cancel();
             return Ok(Handled::Answered(plain(
@@ -260,8 +263,8 @@ impl Children {
     ) -> Result<(Arc<Child>, Moment), NotSent> {
         let events = match kept {
             Backend::Events(events) => events,
-            Backend::Program(program) => {
-                return Ok((self.start(program, holder, Era::Legacy).await?, by));
+            Backend::Stdio(stdio) => {
+                return Ok((self.start(stdio, holder, Era::Legacy).await?, by));
             }
         };
         // No policy decision can go stale here, so extend the deadline. Only this client waits.
@@ -290,7 +293,7 @@ impl Children {
     /// The modern era has no sessions, so use any of the holder's processes that has room.
     async fn ask_modern(
         &self,
-        program: &Program,
+        stdio: &StdioServer,
         holder: ProcessOwner,
         (body, by): (&[u8], Moment),
         carried: &[(String, u64)],
@@ -308,7 +311,7 @@ impl Children {
         let child = match self.find(|child| may_take(child) && child.has_room()) {
             Some(child) => child,
             None => {
-                let child = self.start(program, holder, Era::Modern).await?;
+                let child = self.start(stdio, holder, Era::Modern).await?;
                 child.begun_with(carried.to_vec());
                 child
             }
@@ -343,12 +346,12 @@ impl Children {
 
     async fn start(
         &self,
-        program: &Program,
+        stdio: &StdioServer,
         holder: ProcessOwner,
         era: Era,
     ) -> Result<Arc<Child>, NotSent> {
-        let started = self.spawn(program, holder, era).await;
-        if let Err(NotSent::Program(failure)) = &started {
+        let started = self.spawn(stdio, holder, era).await;
+        if let Err(NotSent::Stdio(failure)) = &started {
             self.faults.note(holder, crate::with_causes(failure));
         }
         started
@@ -356,20 +359,20 @@ impl Children {
 
     async fn spawn(
         &self,
-        program: &Program,
+        stdio: &StdioServer,
         holder: ProcessOwner,
         era: Era,
     ) -> Result<Arc<Child>, NotSent> {
-        if self.settings.mode == ProgramMode::Off {
-            return Err(ProgramFailure::Off.into());
+        if self.settings.mode == StdioMode::Off {
+            return Err(StdioFailure::Off.into());
         }
-        let mut credentials = Vec::with_capacity(program.environment.len());
+        let mut credentials = Vec::with_capacity(stdio.environment.len());
         let mut used = Vec::new();
-        for (name, value) in &program.environment {
+        for (name, value) in &stdio.environment {
             let value = self.secrets.variable(value, &holder.grant, &mut used).await;
-            credentials.push((name.as_str(), value.map_err(ProgramFailure::Credential)?));
+            credentials.push((name.as_str(), value.map_err(StdioFailure::Credential)?));
         }
-        let command = self.command(program, holder, &credentials)?;
+        let command = self.command(stdio, holder, &credentials)?;
         let mut secrets: Vec<String> = used.iter().flat_map(SecretValue::pieces).collect();
         // Longest first, or a short secret inside a longer one would leave the rest readable.
         secrets.sort_by_key(|secret| Reverse(secret.len()));
@@ -384,7 +387,7 @@ impl Children {
             && *until > now
         {
             let (times, left) = (*times, until.left(now));
-            return Err(ProgramFailure::Fails { times, left }.into());
+            return Err(StdioFailure::Fails { times, left }.into());
         }
         let is_process = |child: &Child| child.is_process();
         all.make_room(holder, is_process, self.settings.processes)?;
@@ -400,7 +403,7 @@ impl Children {
             tasks: &self.tasks,
             faults: Arc::clone(&self.faults),
         });
-        let child = child.map_err(ProgramFailure::Start)?;
+        let child = child.map_err(StdioFailure::Start)?;
         all.running.push(Arc::clone(&child));
         Ok(child)
     }
@@ -421,7 +424,7 @@ impl Children {
         let opened = events.open(way, headers, self.line_bytes, clock, by);
         let opened = opened.await?;
         let end = CancellationToken::new();
-        let way = InputChannel::Posts(Arc::new(Posts {
+        let way = InputChannel::Posts(Arc::new(SseMessageEndpoint {
             pool: self.pool.clone(),
             target: opened.endpoint,
             headers: opened.headers,
@@ -456,18 +459,18 @@ impl Children {
     /// environment.
     fn command(
         &self,
-        program: &Program,
+        stdio: &StdioServer,
         holder: ProcessOwner,
         credentials: &[(&str, OsString)],
-    ) -> Result<Command, ProgramFailure> {
+    ) -> Result<Command, StdioFailure> {
         let own = self
             .private
             .join(FOLDER)
             .join(Uuid::from_bytes(holder.server.0).to_string());
         let mut folder = DirBuilder::new();
         let made = folder.recursive(true).mode(0o700).create(own.join("tmp"));
-        made.map_err(ProgramFailure::Start)?;
-        let mut command = Command::new(THIS_PROGRAM);
+        made.map_err(StdioFailure::Start)?;
+        let mut command = Command::new(THIS_BINARY);
         command.env_clear().current_dir(&own);
         for name in PASSED_ON {
             if let Some(value) = std::env::var_os(name) {
@@ -483,13 +486,13 @@ impl Children {
         command
             .arg("--memory")
             .arg(self.settings.memory.to_string());
-        if self.settings.mode == ProgramMode::Unconfined {
+        if self.settings.mode == StdioMode::Unconfined {
             command.arg("--unconfined");
         }
-        for folder in &program.writes {
+        for folder in &stdio.writes {
             command.arg("--write").arg(folder);
         }
-        command.arg("--").args(&program.command);
+        command.arg("--").args(&stdio.command);
         Ok(command)
     }
 
@@ -507,11 +510,11 @@ impl Children {
 
 /// Whether this system lets `tollbook confine` hide the data directory.
 fn can_hide(private: &Path) -> bool {
-    let mut confine = std::process::Command::new(THIS_PROGRAM);
-    confine.arg("confine").arg("--own").arg(private);
-    confine.arg("--private").arg(private);
-    confine.args(["--memory", "0", "--can-hide", "--", "true"]);
-    let output = confine.stdin(Stdio::null()).output();
+    let mut sandbox = std::process::Command::new(THIS_BINARY);
+    sandbox.arg("confine").arg("--own").arg(private);
+    sandbox.arg("--private").arg(private);
+    sandbox.args(["--memory", "0", "--can-hide", "--", "true"]);
+    let output = sandbox.stdin(Stdio::null()).output();
     output.is_ok_and(|output| output.status.success())
 }
 
@@ -531,7 +534,7 @@ impl ChildTable {
         holder: ProcessOwner,
         is_alike: impl Fn(&Child) -> bool,
         processes: usize,
-    ) -> Result<(), ProgramFailure> {
+    ) -> Result<(), StdioFailure> {
         let alike = |child: &&Arc<Child>| is_alike(child);
         let theirs = |child: &&Arc<Child>| child.holder.grant == holder.grant;
         let all = || self.running.iter().filter(alike);
@@ -543,7 +546,7 @@ impl ChildTable {
         let may_go = all().filter(|child| !of_one || theirs(child));
         let oldest = may_go.filter_map(idle).min_by_key(|(since, _)| *since);
         let Some((_, oldest)) = oldest else {
-            return Err(ProgramFailure::Full { processes });
+            return Err(StdioFailure::Full { processes });
         };
         oldest.end.cancel();
         self.running.retain(|child| !Arc::ptr_eq(child, &oldest));
@@ -559,16 +562,14 @@ impl ChildTable {
             if !child.end.is_cancelled() {
                 return true;
             }
-            let program = (child.holder.server, child.holder.revision);
+            let stdio = (child.holder.server, child.holder.revision);
             if child.has_failed() {
-                let times = failing
-                    .get(&program)
-                    .map_or(1, |f| f.times.saturating_add(1));
+                let times = failing.get(&stdio).map_or(1, |f| f.times.saturating_add(1));
                 let wait = Duration::from_secs(1_u64 << times.min(6)).min(RESTART_PAUSE_MAX);
                 let until = now.after(wait);
-                failing.insert(program, Failing { times, until });
+                failing.insert(stdio, Failing { times, until });
             } else {
-                failing.remove(&program);
+                failing.remove(&stdio);
             }
             false
         });
@@ -577,8 +578,8 @@ impl ChildTable {
     }
 }
 
-impl From<ProgramFailure> for NotSent {
-    fn from(failure: ProgramFailure) -> Self {
-        Self::Program(failure)
+impl From<StdioFailure> for NotSent {
+    fn from(failure: StdioFailure) -> Self {
+        Self::Stdio(failure)
     }
 }

@@ -15,12 +15,12 @@ const CAUSE_WAIT: Duration = Duration::from_millis(1500);
 
 /// The last failure cause of each stdio server. No cause contains a credential.
 #[derive(Debug, Default)]
-pub(crate) struct ProgramFaults {
+pub(crate) struct StdioFaults {
     causes: Mutex<VecDeque<(ProcessOwner, String)>>,
     noted: Notify,
 }
 
-impl ProgramFaults {
+impl StdioFaults {
     pub(super) fn note(&self, holder: ProcessOwner, cause: String) {
         let mut causes = self.causes.lock();
         causes.retain(|(other, _)| *other != holder);

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_replaced_where_they_stand_and_nowhere_else() {
+    fn only_the_id_and_progress_token_are_replaced() {
         let message = br#"{ "params":{"_meta":{"progressToken": "a" ,"x":[1]},"id":1}, "id" : 1}"#;
         let names = IdPositions::of(message);
         let (id, token) = (names.id.expect("an id"), names.token.expect("a token"));
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_parts_name_nothing_and_hide_nothing() {
+    fn malformed_fields_are_skipped_without_hiding_other_ids() {
         let names = IdPositions::of(br#"{"id":1,"params":{"_meta":null,"requestId":"x"}}"#);
         assert_eq!(names.id.map(RawValue::get), Some("1"));
         assert_eq!(names.cancelled.map(RawValue::get), Some("\"x\""));

@@ -12,7 +12,7 @@ use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
 use tollbook_mcp::methods::TOOLS_LIST;
 use tollbook_mcp::{Era, Id, reply};
 
-use super::MayAsk;
+use super::ServerRequestFilter;
 use super::request_ids::{IdPositions, number, reworded};
 
 /// The most concurrent requests to one process.
@@ -29,7 +29,7 @@ const WAITING_KIB_MAX: usize = 16 << 10;
 
 /// A message from the server.
 #[derive(Debug)]
-pub(super) enum ProgramMessage {
+pub(super) enum StdioMessage {
     /// A message other than the response, with its share of the queue's memory budget.
     Event(Bytes, OwnedSemaphorePermit),
     /// The response.
@@ -57,17 +57,17 @@ struct PendingRequest {
     /// Whether a server request may be routed to this request's stream. Not for a list, which is
     /// buffered in full, so that its client cannot respond meanwhile.
     may_ask: bool,
-    events: mpsc::Sender<ProgramMessage>,
-    last: mpsc::OwnedPermit<ProgramMessage>,
+    events: mpsc::Sender<StdioMessage>,
+    last: mpsc::OwnedPermit<StdioMessage>,
 }
 
 /// A registered request that is ready to be written.
 #[derive(Debug)]
-pub(super) struct OpenQuestion {
+pub(super) struct RegisteredRequest {
     pub(super) number: u64,
     /// The request, with the number in place of the client's ID and progress token.
     pub(super) body: Bytes,
-    pub(super) messages: mpsc::Receiver<ProgramMessage>,
+    pub(super) messages: mpsc::Receiver<StdioMessage>,
 }
 
 /// The routing state of one process.
@@ -84,9 +84,9 @@ pub(super) struct Routing {
     /// A request was abandoned, so an error without an ID could be for that one.
     gave_up: bool,
     /// Decides which server requests may be buffered until a client listens.
-    may_ask: MayAsk,
+    may_ask: ServerRequestFilter,
     /// Receives the messages that belong to no request.
-    listener: Option<mpsc::Sender<ProgramMessage>>,
+    listener: Option<mpsc::Sender<StdioMessage>>,
     kept: VecDeque<(Bytes, OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
     /// The server has returned a successful response, so it works.
@@ -102,7 +102,7 @@ impl Routing {
             count: 0,
             progress: VecDeque::new(),
             gave_up: false,
-            may_ask: MayAsk::nothing(),
+            may_ask: ServerRequestFilter::nothing(),
             listener: None,
             kept: VecDeque::new(),
             room: Arc::new(Semaphore::new(WAITING_KIB_MAX)),
@@ -122,12 +122,12 @@ impl Routing {
     }
 
     /// Sets which server requests may be buffered from now on.
-    pub(super) fn go_by(&mut self, may_ask: MayAsk) {
+    pub(super) fn set_request_filter(&mut self, may_ask: ServerRequestFilter) {
         self.may_ask = may_ask;
     }
 
     /// Registers a request that is about to be written. `None` if there is no room.
-    pub(crate) fn ask(&mut self, id: Id, method: &str, body: &[u8]) -> Option<OpenQuestion> {
+    pub(crate) fn ask(&mut self, id: Id, method: &str, body: &[u8]) -> Option<RegisteredRequest> {
         if !self.has_room() {
             return None;
         }
@@ -154,7 +154,7 @@ impl Routing {
             events,
             last,
         });
-        Some(OpenQuestion {
+        Some(RegisteredRequest {
             number,
             body: asked,
             messages,
@@ -189,11 +189,11 @@ impl Routing {
 
     /// Opens the stream for messages that belong to no request, starting with the buffered ones.
     /// The previous listener's stream ends.
-    pub(super) fn listen(&mut self) -> mpsc::Receiver<ProgramMessage> {
+    pub(super) fn listen(&mut self) -> mpsc::Receiver<StdioMessage> {
         let (events, messages) = mpsc::channel(WAITING_MAX);
         for (line, room) in self.kept.drain(..) {
             // The channel has room for all buffered messages.
-            drop(events.try_send(ProgramMessage::Event(line, room)));
+            drop(events.try_send(StdioMessage::Event(line, room)));
         }
         if !self.ended {
             self.listener = Some(events);
@@ -239,7 +239,7 @@ impl Routing {
         self.era == Era::Legacy && self.may_ask.allows(method)
     }
 
-    fn listener(&self) -> Option<&mpsc::Sender<ProgramMessage>> {
+    fn listener(&self) -> Option<&mpsc::Sender<StdioMessage>> {
         self.listener.as_ref().filter(|to| !to.is_closed())
     }
 
@@ -267,7 +267,7 @@ impl Routing {
             Some(part) => reworded(line, &mut [(part, question.id.token())]),
             None => line.clone(),
         };
-        question.last.send(ProgramMessage::Last(answer));
+        question.last.send(StdioMessage::Last(answer));
         LineRoute::Placed
     }
 
@@ -292,8 +292,8 @@ impl Routing {
         let Some(events) = whose else {
             return self.keep(line, room);
         };
-        if let Err(TrySendError::Closed(ProgramMessage::Event(line, room))) =
-            events.try_send(ProgramMessage::Event(line, room))
+        if let Err(TrySendError::Closed(StdioMessage::Event(line, room))) =
+            events.try_send(StdioMessage::Event(line, room))
         {
             self.keep(line, room);
         }
@@ -348,12 +348,12 @@ mod tests {
         id
     }
 
-    fn asked(routing: &mut Routing, method: &str, body: &str) -> OpenQuestion {
+    fn asked(routing: &mut Routing, method: &str, body: &str) -> RegisteredRequest {
         let asked = routing.ask(id("1"), method, body.as_bytes());
         asked.expect("room")
     }
 
-    fn call(routing: &mut Routing, of: &str, token: &str) -> OpenQuestion {
+    fn call(routing: &mut Routing, of: &str, token: &str) -> RegisteredRequest {
         let meta = format!(r#"{{"_meta":{{"progressToken":{token}}}}}"#);
         let body = format!(r#"{{"id":{of},"method":"tools/call","params":{meta}}}"#);
         let asked = routing.ask(id(of), "tools/call", body.as_bytes());
@@ -369,23 +369,23 @@ mod tests {
     }
 
     /// The next message that is not a response.
-    fn event(messages: &mut mpsc::Receiver<ProgramMessage>) -> Option<Bytes> {
+    fn event(messages: &mut mpsc::Receiver<StdioMessage>) -> Option<Bytes> {
         match messages.try_recv() {
-            Ok(ProgramMessage::Event(line, _room)) => Some(line),
-            Ok(ProgramMessage::Last(_)) | Err(_) => None,
+            Ok(StdioMessage::Event(line, _room)) => Some(line),
+            Ok(StdioMessage::Last(_)) | Err(_) => None,
         }
     }
 
-    fn last(messages: &mut mpsc::Receiver<ProgramMessage>) -> Option<Bytes> {
+    fn last(messages: &mut mpsc::Receiver<StdioMessage>) -> Option<Bytes> {
         match messages.try_recv() {
-            Ok(ProgramMessage::Last(line)) => Some(line),
-            Ok(ProgramMessage::Event(..)) | Err(_) => None,
+            Ok(StdioMessage::Last(line)) => Some(line),
+            Ok(StdioMessage::Event(..)) | Err(_) => None,
         }
     }
 
     /// Two clients of one grant use the same IDs, and share a process.
     #[test]
-    fn an_answer_goes_to_its_question_with_the_id_that_its_client_gave() {
+    fn a_response_reaches_its_request_with_the_clients_own_id() {
         let mut routing = Routing::new(Era::Legacy);
         let mut one = call(&mut routing, "1", "1");
         let mut two = call(&mut routing, "1", "1");
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_goes_to_the_question_that_it_names_also_after_its_answer() {
+    fn progress_is_routed_by_its_token_even_after_the_response() {
         let mut routing = Routing::new(Era::Legacy);
         let mut one = call(&mut routing, "1", r#""a""#);
         let mut two = call(&mut routing, "2", r#""a""#);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_is_called_as_its_client_calls_it() {
+    fn a_notification_has_the_clients_own_subscription_id() {
         let mut routing = Routing::new(Era::Legacy);
         let mut one = call(&mut routing, "7", "1");
         let note = |word: &str| {
@@ -455,9 +455,9 @@ mod tests {
     }
 
     #[test]
-    fn a_question_of_the_program_goes_where_somebody_can_answer_it() {
+    fn a_server_request_is_routed_to_a_client_that_can_respond() {
         let mut routing = Routing::new(Era::Legacy);
-        routing.go_by(MayAsk::by(|method| method == "roots/list"));
+        routing.set_request_filter(ServerRequestFilter::by(|method| method == "roots/list"));
         let ask = r#"{"id":7,"method":"roots/list"}"#;
         assert_eq!(say(&mut routing, ask), LineRoute::Placed);
         let mut listener = routing.listen();
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ping_and_what_nobody_may_hear_are_answered_at_once() {
+    fn pings_and_undeliverable_requests_get_an_immediate_response() {
         let mut routing = Routing::new(Era::Legacy);
         let alive = br#"{"jsonrpc":"2.0","id":"p","result":{}}"#.to_vec();
         let ping = r#"{"id":"p","method":"ping"}"#;
@@ -502,9 +502,9 @@ mod tests {
 
     /// No client could respond, because the modern protocol has no server requests.
     #[test]
-    fn a_modern_server_that_asks_hears_no_at_once() {
+    fn a_request_from_a_modern_server_is_denied_immediately() {
         let mut routing = Routing::new(Era::Modern);
-        routing.go_by(MayAsk::by(|method| method == "roots/list"));
+        routing.set_request_filter(ServerRequestFilter::by(|method| method == "roots/list"));
         let mut one = call(&mut routing, "1", "1");
         let taken = say(&mut routing, r#"{"id":7,"method":"roots/list"}"#);
         assert!(matches!(taken, LineRoute::Answered(_)), "{taken:?}");
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_that_was_given_up_takes_no_place_and_its_answer_is_nobodys() {
+    fn an_abandoned_request_frees_its_slot_and_its_response_is_dropped() {
         let mut routing = Routing::new(Era::Legacy);
         for _ in 0..2 * OPEN_MAX {
             let gone = call(&mut routing, "1", "1");
@@ -551,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_takes_nothing_still_gets_its_answer_and_holds_nobody_up() {
+    fn a_stalled_client_still_gets_its_response_and_blocks_no_other() {
         let mut routing = Routing::new(Era::Legacy);
         let mut slow = call(&mut routing, "1", "1");
         let note = r#"{"method":"notifications/message"}"#;
@@ -568,6 +568,6 @@ mod tests {
             routing.room.available_permits(),
             WAITING_KIB_MAX - all.len() + 1
         );
-        assert!(matches!(all.last(), Some(ProgramMessage::Last(_))));
+        assert!(matches!(all.last(), Some(StdioMessage::Last(_))));
     }
 }

@@ -28,7 +28,7 @@ use super::hide_dir::hide;
 /// The interval between checks of the server's resource usage.
 const USAGE_CHECK_EVERY: Duration = Duration::from_millis(250);
 /// How long the server gets to exit after `SIGTERM`.
-const PROGRAM_ENDS_WITHIN: Duration = Duration::from_secs(2);
+const STDIO_ENDS_WITHIN: Duration = Duration::from_secs(2);
 /// The most processes of one server, including itself.
 const PROCESSES_MAX: usize = 256;
 /// The most files that the server may have open.
@@ -40,7 +40,7 @@ const DEVICES: [&str; 4] = ["/dev/null", "/dev/full", "/dev/zero", "/dev/tty"];
 
 /// A stdio server's command and its sandbox settings.
 #[derive(Debug)]
-pub struct Confine {
+pub struct SandboxSpec {
     /// The server's own folder.
     pub own: PathBuf,
     /// The folder that the server must not see.
@@ -59,7 +59,7 @@ pub struct Confine {
 
 /// Why a stdio server was not started, or was stopped.
 #[derive(Debug, thiserror::Error)]
-pub enum ConfineError {
+pub enum SandboxError {
     /// The kernel lacks Landlock, or has it disabled.
     #[error(
         "this kernel cannot sandbox stdio servers; use a kernel with Landlock (Linux 5.13 or \
@@ -99,8 +99,8 @@ pub enum ConfineError {
 }
 
 /// Runs and supervises the server until it ends.
-pub fn confine(confine: &Confine) -> Result<(), ConfineError> {
-    let (program, arguments) = confine
+pub fn sandbox(sandbox: &SandboxSpec) -> Result<(), SandboxError> {
+    let (executable, arguments) = sandbox
         .command
         .split_first()
         .ok_or(std::io::ErrorKind::NotFound)
@@ -119,23 +119,23 @@ pub fn confine(confine: &Confine) -> Result<(), ConfineError> {
         };
         setrlimit(resource, limit).unwrap_or_default();
     }
-    if !confine.unconfined {
-        for path in &confine.writes {
+    if !sandbox.unconfined {
+        for path in &sandbox.writes {
             // A path that does not exist exposes nothing.
             let real = path.canonicalize().unwrap_or_else(|_| path.clone());
-            if confine.private.starts_with(&real) || real.starts_with(&confine.private) {
-                return Err(ConfineError::Folder { path: path.clone() });
+            if sandbox.private.starts_with(&real) || real.starts_with(&sandbox.private) {
+                return Err(SandboxError::Folder { path: path.clone() });
             }
         }
-        let hidden = hide(&confine.private, &confine.own)?;
-        if confine.can_hide {
-            return hidden.then_some(()).ok_or(ConfineError::Hidden);
+        let hidden = hide(&sandbox.private, &sandbox.own)?;
+        if sandbox.can_hide {
+            return hidden.then_some(()).ok_or(SandboxError::Hidden);
         }
-        restrict(confine, hidden).map_err(ConfineError::Kernel)?;
+        restrict(sandbox, hidden).map_err(SandboxError::Kernel)?;
     }
-    let child = Command::new(program).args(arguments).spawn();
-    let child = child.map_err(|source| ConfineError::Command {
-        command: program.into(),
+    let child = Command::new(executable).args(arguments).spawn();
+    let child = child.map_err(|source| SandboxError::Command {
+        command: executable.into(),
         source,
     })?;
     let child = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
@@ -146,16 +146,16 @@ pub fn confine(confine: &Confine) -> Result<(), ConfineError> {
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let ended = look_after(child, node, confine).await;
+        let ended = look_after(child, node, sandbox).await;
         end_all(child).await;
         ended
     })
 }
 
 /// Checks that this kernel can sandbox stdio servers. Restricts nothing.
-pub fn check_landlock() -> Result<(), ConfineError> {
+pub fn check_landlock() -> Result<(), SandboxError> {
     let rules = required_rules().and_then(Ruleset::create);
-    rules.map(drop).map_err(ConfineError::Kernel)
+    rules.map(drop).map_err(SandboxError::Kernel)
 }
 
 fn required_rules() -> Result<Ruleset, RulesetError> {
@@ -166,7 +166,7 @@ fn required_rules() -> Result<Ruleset, RulesetError> {
 
 /// Removes the rights that a server does not need from this process and its descendants. That
 /// includes the right to mount, which could reveal the hidden directory.
-fn restrict(confine: &Confine, hidden: bool) -> Result<(), RulesetError> {
+fn restrict(sandbox: &SandboxSpec, hidden: bool) -> Result<(), RulesetError> {
     // Request the newest restrictions. Older kernels apply those that they support.
     let newest = ABI::V6;
     let rules = required_rules()?
@@ -178,16 +178,16 @@ fn restrict(confine: &Confine, hidden: bool) -> Result<(), RulesetError> {
     let reads = if hidden {
         vec![PathBuf::from("/")]
     } else {
-        beside(&confine.private)
+        beside(&sandbox.private)
     };
     let devices = DEVICES.iter().map(PathBuf::from);
-    let writes = confine.writes.iter().cloned().chain(devices);
+    let writes = sandbox.writes.iter().cloned().chain(devices);
     let all = reads
         .into_iter()
         .map(|path| (path, AccessFs::from_read(newest)))
         .chain(
             writes
-                .chain([confine.own.clone()])
+                .chain([sandbox.own.clone()])
                 .map(|path| (path, AccessFs::from_all(newest))),
         );
     // A path that does not exist, or that this user cannot open, needs no rule.
@@ -234,10 +234,10 @@ pub(super) fn shared_folder(private: &Path) -> Option<&Path> {
 
 /// Returns when the server must stop or has exited. An error names the limit that it exceeded.
 async fn look_after(
-    program: Pid,
+    executable: Pid,
     node: Option<Pid>,
-    confine: &Confine,
-) -> Result<(), ConfineError> {
+    sandbox: &SandboxSpec,
+) -> Result<(), SandboxError> {
     let mut told = signal(SignalKind::terminate())?;
     let mut children = signal(SignalKind::child())?;
     let mut looks = tokio::time::interval(USAGE_CHECK_EVERY);
@@ -246,44 +246,44 @@ async fn look_after(
             _ = told.recv() => return Ok(()),
             _ = children.recv() => {}
             _ = looks.tick() => {
-                let all = family(program);
+                let all = family(executable);
                 if all.len() > PROCESSES_MAX {
-                    return Err(ConfineError::Processes);
+                    return Err(SandboxError::Processes);
                 }
-                if all.iter().copied().map(memory).sum::<usize>() > confine.memory {
-                    return Err(ConfineError::Memory { bytes: confine.memory });
+                if all.iter().copied().map(memory).sum::<usize>() > sandbox.memory {
+                    return Err(SandboxError::Memory { bytes: sandbox.memory });
                 }
-                if is_nearly_full(&confine.own) {
-                    return Err(ConfineError::Disk);
+                if is_nearly_full(&sandbox.own) {
+                    return Err(SandboxError::Disk);
                 }
             }
         }
         // A different parent means that the node is gone, so the server is no longer needed.
-        if reap(program) || getppid() != node {
+        if reap(executable) || getppid() != node {
             return Ok(());
         }
     }
 }
 
 /// Reaps exited processes. Returns whether the server itself was among them.
-fn reap(program: Pid) -> bool {
+fn reap(executable: Pid) -> bool {
     let mut ended = false;
     while let Ok(Some((pid, _status))) = wait(WaitOptions::NOHANG) {
-        ended |= pid == program;
+        ended |= pid == executable;
     }
     ended
 }
 
 /// Stops the server and all of its descendants.
-async fn end_all(program: Pid) {
+async fn end_all(executable: Pid) {
     let begin = tokio::time::Instant::now();
     loop {
-        reap(program);
-        let all = family(program);
+        reap(executable);
+        let all = family(executable);
         if all.is_empty() {
             return;
         }
-        let signal = if begin.elapsed() < PROGRAM_ENDS_WITHIN {
+        let signal = if begin.elapsed() < STDIO_ENDS_WITHIN {
             Signal::TERM
         } else {
             Signal::KILL
@@ -304,7 +304,7 @@ async fn end_all(program: Pid) {
 
 /// All descendants of this process. That includes detached ones, because this process is their
 /// subreaper.
-fn family(program: Pid) -> Vec<Pid> {
+fn family(executable: Pid) -> Vec<Pid> {
     let mut all = Vec::new();
     let mut parents = vec![rustix::process::getpid()];
     while let Some(parent) = parents.pop() {
@@ -320,9 +320,10 @@ fn family(program: Pid) -> Vec<Pid> {
         }
     }
     // Some kernels do not list children, but still show the server's process.
-    if all.is_empty() && fs::exists(format!("/proc/{}", program.as_raw_nonzero())).unwrap_or(false)
+    if all.is_empty()
+        && fs::exists(format!("/proc/{}", executable.as_raw_nonzero())).unwrap_or(false)
     {
-        all.push(program);
+        all.push(executable);
     }
     all
 }
@@ -358,7 +359,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_is_beside_a_folder_but_itself_and_what_it_is_in() {
+    fn readable_paths_exclude_only_the_private_folder_and_its_ancestors() {
         let home = tempfile::tempdir().expect("a folder");
         let private = home.path().join("one/node");
         for folder in ["one/node/keys", "one/other", "two"] {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 /// Whether a node runs stdio servers. Off by default, so an admin token alone can start nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ProgramMode {
+pub enum StdioMode {
     /// Only in a sandbox, in which the kernel protects the node's files.
-    Confined,
+    Sandboxed,
     /// Stdio servers are disabled.
     #[default]
     Off,
@@ -16,8 +16,8 @@ pub enum ProgramMode {
 
 /// The settings for servers that this node runs itself (`server add --stdio`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Programs {
-    pub mode: ProgramMode,
+pub struct StdioSettings {
+    pub mode: StdioMode,
     /// The most concurrent server processes. Each may have child processes.
     pub processes: usize,
     /// The memory limit of one server in bytes, including its child processes.
@@ -26,10 +26,10 @@ pub struct Programs {
     pub idle: Duration,
 }
 
-impl Default for Programs {
+impl Default for StdioSettings {
     fn default() -> Self {
         Self {
-            mode: ProgramMode::Off,
+            mode: StdioMode::Off,
             processes: 64,
             memory: 1 << 30,
             idle: Duration::from_secs(30 * 60),
@@ -37,11 +37,11 @@ impl Default for Programs {
     }
 }
 
-impl ProgramMode {
+impl StdioMode {
     /// The mode's name in the configuration.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Confined => "confined",
+            Self::Sandboxed => "confined",
             Self::Off => "off",
             Self::Unconfined => "unconfined",
         }
@@ -49,7 +49,7 @@ impl ProgramMode {
 
     /// Parses a mode's name.
     pub fn named(text: &str) -> Option<Self> {
-        [Self::Confined, Self::Off, Self::Unconfined]
+        [Self::Sandboxed, Self::Off, Self::Unconfined]
             .into_iter()
             .find(|mode| mode.name() == text)
     }

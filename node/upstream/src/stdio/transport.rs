@@ -25,7 +25,7 @@ const TAKEN_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug)]
 pub(super) enum InputChannel {
     Lines(mpsc::Sender<StdinLine>),
-    Posts(Arc<Posts>),
+    Posts(Arc<SseMessageEndpoint>),
 }
 
 /// A message that is queued for stdin.
@@ -40,7 +40,7 @@ pub(super) struct StdinLine {
 
 /// The message endpoint of an HTTP+SSE server (protocol 2024-11-05).
 #[derive(Debug)]
-pub(super) struct Posts {
+pub(super) struct SseMessageEndpoint {
     pub(super) pool: Pool,
     pub(super) target: Target,
     pub(super) headers: HeaderMap,
@@ -117,7 +117,7 @@ impl InputChannel {
     }
 }
 
-impl Posts {
+impl SseMessageEndpoint {
     async fn send(&self, body: Bytes, by: Moment) -> Result<(), NotSent> {
         let outgoing = Outgoing {
             method: Method::POST,

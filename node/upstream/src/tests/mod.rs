@@ -1,11 +1,11 @@
 //! Tests the pool against raw TCP servers that fail at chosen points. Each server counts the
 //! requests it received, and the pool's results are checked against that count.
 
-mod failing;
-mod keeping;
-mod storm;
+mod connect_rules;
+mod failures;
+mod reuse;
+mod stress;
 mod tls;
-mod ways;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
-use super::{Broken, NotSent, Outgoing, Pool, PoolLimits, SentRequest, Target};
+use super::{NotSent, Outgoing, Pool, PoolLimits, ResponseReadError, SentRequest, Target};
 use crate::clock::{Clock, Moment};
 use crate::tls::tls_config;
 
@@ -116,7 +116,7 @@ impl Bench {
     }
 
     /// Sends a request and reads the whole response.
-    async fn exchange(&self, target: &Target) -> Result<Bytes, Broken> {
+    async fn exchange(&self, target: &Target) -> Result<Bytes, ResponseReadError> {
         let sent = self.send(target).await.expect("sent");
         let response = sent.response(soon(LONG)).await?;
         response.into_body().whole(1 << 20, soon(LONG)).await

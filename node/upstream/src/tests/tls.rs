@@ -134,7 +134,7 @@ async fn a_silent_handshake_ends_at_the_admit_deadline() {
 
 /// A request that is sent after TLS `close_notify` would be lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_said_farewell_costs_no_request() {
+async fn no_request_is_lost_after_tls_close_notify() {
     let bench = trusting(PoolLimits::default());
     let acceptor = acceptor();
     let (tell, mut told) = mpsc::channel(1);

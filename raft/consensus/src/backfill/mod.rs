@@ -24,7 +24,8 @@ use tokio_util::sync::CancellationToken;
 
 use tollbook_audit::Head;
 use tollbook_storage::{
-    ChainPlace, Engine, EngineError, HeadPlace, Incoming, Missing, TakeError, Unfit,
+    ChainPosition, Engine, EngineError, HeadPosition, Incoming, ReceiveSegmentError, SegmentGap,
+    SegmentMismatch,
 };
 
 use crate::types::NodeId;
@@ -64,11 +65,11 @@ pub type Fetch = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Option<Bytes>> 
 pub type BackfillSources = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 
 /// Returns the index of the first record that the cluster retains. Earlier records are not fetched.
-pub type Floor = Arc<dyn Fn() -> u64 + Send + Sync>;
+pub type FirstRetainedFn = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// How much of the audit log this node has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reach {
+pub struct BackfillProgress {
     /// The audit log is complete, and verified against the head.
     pub whole: bool,
     /// No record from this index on is missing.
@@ -83,8 +84,8 @@ pub struct Backfill<E> {
     fetch: Fetch,
     sources: BackfillSources,
     bytes_per_second: u64,
-    pruned: Floor,
-    reach: watch::Sender<Reach>,
+    pruned: FirstRetainedFn,
+    reach: watch::Sender<BackfillProgress>,
     wake: Notify,
     /// Serializes calls of `fetch_head`.
     heads: Mutex<()>,
@@ -106,7 +107,7 @@ pub enum FetchError {
     Engine(EngineError),
     /// No peer has a matching segment.
     #[error("no member has a copy of audit log segment {segment} that matches the snapshot")]
-    Nobody {
+    NoSource {
         /// Index of its first record.
         segment: u64,
     },
@@ -116,25 +117,25 @@ pub enum FetchError {
 type SegmentList = BTreeMap<u64, ListedSegment>;
 
 /// The result of asking every peer once.
-enum Filled {
+enum BackfillRoundResult {
     Nothing,
     Some,
     Whole,
 }
 
 /// Why fetching from one peer failed.
-enum BackfillTrouble {
+enum PeerFetchError {
     Engine(EngineError),
     /// The peer sent no usable response.
     Silent,
-    Unfit(Unfit),
+    Unfit(SegmentMismatch),
 }
 
-impl From<TakeError> for BackfillTrouble {
-    fn from(error: TakeError) -> Self {
+impl From<ReceiveSegmentError> for PeerFetchError {
+    fn from(error: ReceiveSegmentError) -> Self {
         match error {
-            TakeError::Engine(error) => Self::Engine(error),
-            TakeError::Unfit(unfit) => Self::Unfit(unfit),
+            ReceiveSegmentError::Engine(error) => Self::Engine(error),
+            ReceiveSegmentError::Unfit(unfit) => Self::Unfit(unfit),
         }
     }
 }
@@ -148,7 +149,7 @@ impl<E: Engine> Backfill<E> {
         fetch: Fetch,
         sources: BackfillSources,
         bytes_per_second: u64,
-        pruned: Floor,
+        pruned: FirstRetainedFn,
     ) -> Self {
         let reach = watch::Sender::new(reach_of(&missing(&*engine, pruned()), None));
         Self {
@@ -165,7 +166,7 @@ impl<E: Engine> Backfill<E> {
 
     /// Subscribes to changes in how much of the audit log this node has.
     #[must_use]
-    pub fn reach(&self) -> watch::Receiver<Reach> {
+    pub fn reach(&self) -> watch::Receiver<BackfillProgress> {
         self.reach.subscribe()
     }
 
@@ -184,19 +185,19 @@ impl<E: Engine> Backfill<E> {
     /// node's state is installed.
     pub(crate) fn doubt(&self, head: &Head) {
         let (from, _) = head.segment();
-        self.reach.send_replace(Reach {
+        self.reach.send_replace(BackfillProgress {
             whole: false,
             from,
             bytes_missing: None,
         });
     }
 
-    /// Publishes the current [`Reach`]. `bytes` is the amount still to fetch, if known.
+    /// Publishes the current [`BackfillProgress`]. `bytes` is the amount still to fetch, if known.
     fn look(&self, bytes: Option<u64>) {
         self.reach.send_replace(reach_of(&self.missing(), bytes));
     }
 
-    fn missing(&self) -> Vec<Missing> {
+    fn missing(&self) -> Vec<SegmentGap> {
         missing(&*self.engine, (self.pruned)())
     }
 
@@ -213,10 +214,12 @@ impl<E: Engine> Backfill<E> {
             let mut due = Instant::now();
             loop {
                 match self.round(&mut due).await? {
-                    Filled::Whole => self.wake.notified().await,
+                    BackfillRoundResult::Whole => self.wake.notified().await,
                     // Another peer may be able to continue where this one stopped.
-                    Filled::Some => {}
-                    Filled::Nothing => drop(timeout(RETRY_PAUSE, self.wake.notified()).await),
+                    BackfillRoundResult::Some => {}
+                    BackfillRoundResult::Nothing => {
+                        drop(timeout(RETRY_PAUSE, self.wake.notified()).await);
+                    }
                 }
             }
         };
@@ -243,9 +246,9 @@ impl<E: Engine> Backfill<E> {
             for with_ours in [true, false] {
                 match self.bring_head(node, head, with_ours).await {
                     Ok(()) => return Ok(()),
-                    Err(BackfillTrouble::Engine(error)) => return Err(FetchError::Engine(error)),
-                    Err(BackfillTrouble::Silent) => break,
-                    Err(BackfillTrouble::Unfit(unfit)) => {
+                    Err(PeerFetchError::Engine(error)) => return Err(FetchError::Engine(error)),
+                    Err(PeerFetchError::Silent) => break,
+                    Err(PeerFetchError::Unfit(unfit)) => {
                         tracing::warn!(
                             node,
                             %unfit,
@@ -258,7 +261,7 @@ impl<E: Engine> Backfill<E> {
             }
         }
         let segment = place.segment;
-        Err(FetchError::Nobody { segment })
+        Err(FetchError::NoSource { segment })
     }
 
     async fn bring_head(
@@ -266,8 +269,8 @@ impl<E: Engine> Backfill<E> {
         node: NodeId,
         head: &Head,
         with_ours: bool,
-    ) -> Result<(), BackfillTrouble> {
-        let HeadPlace { segment, bytes, .. } = head_place(head);
+    ) -> Result<(), PeerFetchError> {
+        let HeadPosition { segment, bytes, .. } = head_place(head);
         let mut incoming = Incoming::head(segment, bytes, chain_place(head));
         while !incoming.is_whole() {
             let at = incoming.bytes();
@@ -286,20 +289,20 @@ impl<E: Engine> Backfill<E> {
             if chunk.is_empty() {
                 break;
             }
-            self.engine.take_in(&mut incoming, &chunk)?;
+            self.engine.receive_segment_chunk(&mut incoming, &chunk)?;
         }
-        Ok(self.engine.put_in(incoming)?)
+        Ok(self.engine.install_received_segment(incoming)?)
     }
 
-    fn read_ours(&self, segment: u64, at: u64, length: u32) -> Result<Bytes, BackfillTrouble> {
+    fn read_ours(&self, segment: u64, at: u64, length: u32) -> Result<Bytes, PeerFetchError> {
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         let ours = self.engine.read_segment(segment, at, length);
-        ours.map(Bytes::from).map_err(BackfillTrouble::Engine)
+        ours.map(Bytes::from).map_err(PeerFetchError::Engine)
     }
 
     /// Fetches all available segments from each peer once. `due` is the earliest time of the next
     /// read.
-    async fn round(&self, due: &mut Instant) -> Result<Filled, EngineError> {
+    async fn round(&self, due: &mut Instant) -> Result<BackfillRoundResult, EngineError> {
         let mut filled = false;
         for node in (self.sources)() {
             if self.missing().is_empty() {
@@ -312,12 +315,12 @@ impl<E: Engine> Backfill<E> {
         self.forget_lost()?;
         if self.missing().is_empty() {
             self.look(None);
-            return Ok(Filled::Whole);
+            return Ok(BackfillRoundResult::Whole);
         }
         Ok(if filled {
-            Filled::Some
+            BackfillRoundResult::Some
         } else {
-            Filled::Nothing
+            BackfillRoundResult::Nothing
         })
     }
 
@@ -325,7 +328,7 @@ impl<E: Engine> Backfill<E> {
     /// filled.
     fn forget_lost(&self) -> Result<(), EngineError> {
         let pruned = (self.pruned)();
-        let is_lost = |hole: &Missing| hole.below.is_some() && hole.until.records <= pruned;
+        let is_lost = |hole: &SegmentGap| hole.below.is_some() && hole.until.records <= pruned;
         match self.engine.missing().into_iter().rfind(is_lost) {
             Some(hole) => self.engine.forget(hole.until.records),
             None => Ok(()),
@@ -356,9 +359,9 @@ impl<E: Engine> Backfill<E> {
                     bytes = bytes.saturating_sub(listed.bytes);
                     self.look(Some(bytes));
                 }
-                Err(BackfillTrouble::Engine(error)) => return Err(error),
-                Err(BackfillTrouble::Silent) => break,
-                Err(BackfillTrouble::Unfit(unfit)) => {
+                Err(PeerFetchError::Engine(error)) => return Err(error),
+                Err(PeerFetchError::Silent) => break,
+                Err(PeerFetchError::Unfit(unfit)) => {
                     tracing::error!(
                         node,
                         %unfit,
@@ -375,9 +378,9 @@ impl<E: Engine> Backfill<E> {
         &self,
         node: NodeId,
         segment: u64,
-        hole: &Missing,
+        hole: &SegmentGap,
         due: &mut Instant,
-    ) -> Result<(), BackfillTrouble> {
+    ) -> Result<(), PeerFetchError> {
         let mut incoming = Incoming::segment(segment, hole);
         while !incoming.is_whole() {
             sleep_until(*due).await;
@@ -386,13 +389,13 @@ impl<E: Engine> Backfill<E> {
             if chunk.is_empty() {
                 break;
             }
-            let taken = self.engine.take_in(&mut incoming, &chunk);
+            let taken = self.engine.receive_segment_chunk(&mut incoming, &chunk);
             // Rejected bytes also count against the rate limit.
             let rest = self.time_of(chunk.len()).max(begun.elapsed());
             *due = begun.max(*due) + rest;
             taken?;
         }
-        Ok(self.engine.put_in(incoming)?)
+        Ok(self.engine.install_received_segment(incoming)?)
     }
 
     fn time_of(&self, bytes: usize) -> Duration {
@@ -406,7 +409,7 @@ impl<E: Engine> Backfill<E> {
         segment: u64,
         offset: u64,
         length: u32,
-    ) -> Result<Bytes, BackfillTrouble> {
+    ) -> Result<Bytes, PeerFetchError> {
         let request = SegmentsRequest::Read {
             segment,
             offset,
@@ -417,7 +420,7 @@ impl<E: Engine> Backfill<E> {
                 Ok(bytes)
             }
             Some(SegmentsAnswer::Bytes(_) | SegmentsAnswer::List(_) | SegmentsAnswer::Refused)
-            | None => Err(BackfillTrouble::Silent),
+            | None => Err(PeerFetchError::Silent),
         }
     }
 
@@ -482,22 +485,22 @@ pub(crate) async fn ask(
 }
 
 /// The gaps in the audit log, except those in the pruned range.
-fn missing<E: Engine>(engine: &E, pruned: u64) -> Vec<Missing> {
+fn missing<E: Engine>(engine: &E, pruned: u64) -> Vec<SegmentGap> {
     let mut holes = engine.missing();
     holes.retain(|hole| hole.until.records > pruned);
     holes
 }
 
 /// The newest gap that ends before the record index `below`.
-fn newest_hole(holes: Vec<Missing>, below: u64) -> Option<Missing> {
+fn newest_hole(holes: Vec<SegmentGap>, below: u64) -> Option<SegmentGap> {
     holes
         .into_iter()
         .rev()
         .find(|hole| hole.until.records < below)
 }
 
-fn reach_of(holes: &[Missing], bytes: Option<u64>) -> Reach {
-    Reach {
+fn reach_of(holes: &[SegmentGap], bytes: Option<u64>) -> BackfillProgress {
+    BackfillProgress {
         whole: holes.is_empty(),
         from: holes.last().map_or(0, |hole| hole.until.records),
         bytes_missing: if holes.is_empty() { Some(0) } else { bytes },
@@ -505,17 +508,17 @@ fn reach_of(holes: &[Missing], bytes: Option<u64>) -> Reach {
 }
 
 /// The position in its segment at which `head` ends.
-pub(crate) fn head_place(head: &Head) -> HeadPlace {
+pub(crate) fn head_place(head: &Head) -> HeadPosition {
     let (segment, bytes) = head.segment();
-    HeadPlace {
+    HeadPosition {
         segment,
         bytes,
         hash: head.chain(),
     }
 }
 
-fn chain_place(head: &Head) -> ChainPlace {
-    ChainPlace {
+fn chain_place(head: &Head) -> ChainPosition {
+    ChainPosition {
         log_id: head.log_id(),
         frames: head.frames(),
         records: head.size(),
@@ -524,12 +527,12 @@ fn chain_place(head: &Head) -> ChainPlace {
 }
 
 /// Whether the head's last frame is in the audit log or in the staged segment.
-pub(crate) fn is_here<E: Engine>(engine: &E, head: &HeadPlace) -> Result<bool, EngineError> {
+pub(crate) fn is_here<E: Engine>(engine: &E, head: &HeadPosition) -> Result<bool, EngineError> {
     Ok(is_held(engine, head)? || engine.staged_head()? == Some(*head))
 }
 
 /// Whether the head's last frame is in the audit log.
-pub(crate) fn is_held<E: Engine>(engine: &E, head: &HeadPlace) -> Result<bool, EngineError> {
+pub(crate) fn is_held<E: Engine>(engine: &E, head: &HeadPosition) -> Result<bool, EngineError> {
     let length = head.hash.len();
     let Some(at) = head.bytes.checked_sub(length as u64) else {
         return Ok(false);
@@ -540,7 +543,10 @@ pub(crate) fn is_held<E: Engine>(engine: &E, head: &HeadPlace) -> Result<bool, E
 /// Called after a snapshot is installed, and at startup. Makes the staged segment the end of the
 /// audit log if it matches `head`. Otherwise discards it: it belongs to a snapshot that was never
 /// installed.
-pub(crate) fn settle_head<E: Engine>(engine: &E, head: Option<&Head>) -> Result<(), EngineError> {
+pub(crate) fn resolve_staged_head<E: Engine>(
+    engine: &E,
+    head: Option<&Head>,
+) -> Result<(), EngineError> {
     let Some(staged) = engine.staged_head()? else {
         return Ok(());
     };

@@ -13,7 +13,7 @@ use tollbook_storage::{Crash, Disk, Memory, MetaKey};
 
 use super::*;
 use crate::cluster::Cluster;
-use crate::options::{ClusterOptions, Replay};
+use crate::options::{ClusterOptions, FlushPolicy};
 use crate::recovery;
 use crate::snapshot::Snapshot;
 use crate::tests::{runtime, stores};
@@ -71,17 +71,17 @@ impl Node {
         let clock = Arc::clone(&self.clock);
         let clock = Arc::new(move || Micros(clock.fetch_add(TICK_US, Ordering::Relaxed)));
         let mut options = ClusterOptions::new(1, self.boot, clock);
-        options.replay = Replay {
+        options.replay = FlushPolicy {
             bytes: u64::MAX,
             entries: 5,
             keep: 2,
             held: 0,
-            ..Replay::default()
+            ..FlushPolicy::default()
         };
         options.on_failure = Arc::new(|_| {});
         let runtime = runtime();
         runtime.block_on(async {
-            let started = Cluster::start_here(options, self.open()).await;
+            let started = Cluster::start_on_current_runtime(options, self.open()).await;
             let (cluster, node) = match started {
                 Ok(started) => started,
                 Err(error) if self.disk.is_dead() => {
@@ -169,7 +169,7 @@ impl Node {
     }
 
     /// Checks that the audit log's frames form one chain up to the state's head.
-    fn check_book(&self) {
+    fn check_audit_log(&self) {
         let head = self.head().unwrap();
         let (mut chain, mut records) = ([0; 32], 0);
         for (segment, bytes) in self.disk.segments() {
@@ -268,7 +268,7 @@ fn a_power_loss_while_a_snapshot_is_installed_leaves_the_old_or_the_new() {
 /// A node with gaps in its audit log keeps serving, and purges only the Raft entries that its state
 /// and audit log cover.
 #[test]
-fn a_node_with_holes_purges_what_state_and_book_no_longer_need() {
+fn a_node_with_gaps_purges_only_entries_that_state_and_audit_log_cover() {
     let source = source();
     let vote = source.open().meta(MetaKey::Vote).unwrap().unwrap();
     let joined = || {
@@ -299,6 +299,6 @@ fn a_node_with_holes_purges_what_state_and_book_no_longer_need() {
         assert!(node.live());
         node.check();
         node.fill(&source);
-        node.check_book();
+        node.check_audit_log();
     }
 }

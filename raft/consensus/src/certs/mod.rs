@@ -23,7 +23,7 @@ pub use self::key::{PeerKey, ProvedKey};
 pub(crate) use self::name::{name_of, node_of};
 pub use self::trust::{CaCertificate, Fingerprint};
 pub(crate) use self::trust::{ConnectionEnd, check, key_of};
-pub use self::verifier::known_by;
+pub use self::verifier::callback_verifier;
 use crate::types::NodeId;
 
 /// Default lifetime of a node certificate. Renewal starts after two thirds of it, so a cluster can

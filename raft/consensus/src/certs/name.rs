@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_reads_as_it_was_written() {
+    fn node_names_round_trip() {
         for node in [1, 7, u64::from(u32::MAX)] {
             let cluster = [0xab; 16];
             assert_eq!(parse(&name_of(&cluster, node)), Some((cluster, node)));
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn other_spellings_are_no_names() {
+    fn non_canonical_names_are_rejected() {
         let good = name_of(&[0xab; 16], 7);
         assert!(parse(&good).is_some());
         for bad in [

@@ -30,7 +30,7 @@ fn identity(authority: &Authority, node: NodeId) -> PeerIdentity {
 }
 
 #[test]
-fn a_certificate_names_its_node_and_ends_when_it_was_said() {
+fn a_certificate_has_the_requested_node_and_expiry() {
     let identity = identity(&authority(), 7);
     let certificate = CertificateDer::from(identity.certificate());
     assert_eq!(node_of(&certificate).unwrap(), (CLUSTER, 7));
@@ -77,7 +77,7 @@ fn no_certificate_outlives_its_authority() {
 }
 
 #[test]
-fn another_authority_is_not_believed_until_it_is_trusted() {
+fn certificates_of_another_ca_are_rejected_until_it_is_trusted() {
     let (old, young) = (authority(), authority());
     let identity = identity(&young, 7);
     let certificate = CertificateDer::from(identity.certificate());
@@ -92,7 +92,7 @@ fn another_authority_is_not_believed_until_it_is_trusted() {
 }
 
 #[test]
-fn a_node_is_no_authority() {
+fn node_and_ca_certificates_are_not_interchangeable() {
     let authority = authority();
     let node = identity(&authority, 7);
     let text = node.to_pem();
@@ -106,7 +106,7 @@ fn a_node_is_no_authority() {
 }
 
 #[test]
-fn texts_read_as_they_were_written() {
+fn pem_encodings_round_trip() {
     let made = authority();
     let read = Authority::from_pem(CLUSTER, &made.to_pem()).unwrap();
     assert_eq!(read.certificate(), made.certificate());
@@ -127,7 +127,7 @@ fn texts_read_as_they_were_written() {
 }
 
 #[test]
-fn an_authority_is_of_one_cluster() {
+fn a_ca_of_another_cluster_is_rejected() {
     let text = authority().to_pem();
     assert!(matches!(
         Authority::from_pem([2; 16], &text),
@@ -136,7 +136,7 @@ fn an_authority_is_of_one_cluster() {
 }
 
 #[test]
-fn an_identity_fits_together_or_is_none() {
+fn an_inconsistent_identity_is_rejected() {
     let authority = authority();
     let trusted = || vec![authority.certificate().clone()];
     let key = PeerKey::generate().unwrap();
@@ -184,7 +184,7 @@ fn possession_is_proved_for_one_token_and_one_key() {
 }
 
 #[test]
-fn ids_that_no_node_has_get_no_certificate() {
+fn invalid_node_ids_get_no_certificate() {
     let authority = authority();
     let key = PeerKey::generate().unwrap();
     for node in [0, u64::from(u32::MAX) + 1, u64::MAX] {

@@ -10,27 +10,27 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 /// A verifier that accepts a server if `judge` accepts its certificate and intermediates at the
 /// current time. The server's possession of the certificate's key is always verified.
-pub fn known_by<J>(provider: &Arc<CryptoProvider>, judge: J) -> Arc<dyn ServerCertVerifier>
+pub fn callback_verifier<J>(provider: &Arc<CryptoProvider>, check: J) -> Arc<dyn ServerCertVerifier>
 where
     J: Fn(&CertificateDer<'_>, &[CertificateDer<'_>], UnixTime) -> Result<(), CertificateError>,
     J: Send + Sync + 'static,
 {
     let provider = Arc::clone(provider);
-    Arc::new(KnownBy { judge, provider })
+    Arc::new(CallbackVerifier { check, provider })
 }
 
-struct KnownBy<J> {
-    judge: J,
+struct CallbackVerifier<J> {
+    check: J,
     provider: Arc<CryptoProvider>,
 }
 
-impl<J> fmt::Debug for KnownBy<J> {
+impl<J> fmt::Debug for CallbackVerifier<J> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("KnownBy")
     }
 }
 
-impl<J> ServerCertVerifier for KnownBy<J>
+impl<J> ServerCertVerifier for CallbackVerifier<J>
 where
     J: Fn(&CertificateDer<'_>, &[CertificateDer<'_>], UnixTime) -> Result<(), CertificateError>,
     J: Send + Sync,
@@ -43,7 +43,7 @@ where
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        (self.judge)(end_entity, intermediates, now)?;
+        (self.check)(end_entity, intermediates, now)?;
         Ok(ServerCertVerified::assertion())
     }
 

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_comes_with_the_majority_and_not_before() {
+    fn a_checkpoint_is_signed_exactly_when_a_majority_cosigns() {
         for (voters, majority) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (64, 33)] {
             let mut round = round(voters);
             for node in 1..=majority {
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_others_and_of_other_checkpoints_count_for_nothing() {
+    fn cosignatures_of_other_nodes_or_checkpoints_do_not_count() {
         let mut round = round(3);
         let good = key(1).cosign(&checkpoint(), 5);
         assert_eq!(round.signed(1, good.clone()), Ok(()));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_halves_neither_has_a_majority() {
+    fn a_round_is_contradicted_once_no_majority_is_possible() {
         for (voters, differing) in [(2, 1), (4, 2), (5, 3)] {
             let mut round = round(voters);
             for node in 1..=differing {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn no_rule_is_made_of_nobody_or_of_one_key_twice() {
+    fn a_quorum_needs_voters_with_distinct_keys() {
         let log = log().verifier();
         assert!(CosignQuorum::new(&log, BTreeMap::new()).is_err());
         let twice = BTreeMap::from([(1, key(1).verifier()), (2, key(1).verifier())]);

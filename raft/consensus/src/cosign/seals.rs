@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_are_remembered_and_no_more() {
+    fn the_number_of_remembered_seals_is_limited() {
         let mut seals = Seals::default();
         let limit = u64::try_from(SEALS_REMEMBERED_LIMIT).unwrap();
         for size in 1..=limit + 1 {

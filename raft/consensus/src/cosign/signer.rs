@@ -27,7 +27,7 @@ use crate::limits::{COSIGN_SENDS_LIMIT, COSIGN_WAITING_LIMIT, NOTES_WAITING_LIMI
 use crate::types::NodeId;
 
 /// A node and its response, or `None` if the request failed.
-type Answered = (NodeId, Option<CosignAnswer>);
+type PeerCosignResponse = (NodeId, Option<CosignAnswer>);
 
 /// A checkpoint from a peer, with a verified signature by the audit log's key.
 struct Claim {
@@ -38,10 +38,10 @@ struct Claim {
 
 enum SignerEvent {
     Again,
-    Answered(Answered),
+    Answered(PeerCosignResponse),
     Asked(QueuedRequest),
     Sealed,
-    Sent(Answered),
+    Sent(PeerCosignResponse),
 }
 
 pub(super) struct Signer {
@@ -56,9 +56,9 @@ pub(super) struct Signer {
     early: VecDeque<Claim>,
     round: Option<CosignRound>,
     /// Pending requests to the voters of the current round.
-    asked: FuturesUnordered<BoxFuture<'static, Answered>>,
+    asked: FuturesUnordered<BoxFuture<'static, PeerCosignResponse>>,
     /// In-flight deliveries of signed checkpoints to members.
-    sent: FuturesUnordered<BoxFuture<'static, Answered>>,
+    sent: FuturesUnordered<BoxFuture<'static, PeerCosignResponse>>,
     /// No round is needed up to this size: a checkpoint covers it, or a larger size was promised.
     settled: u64,
     /// The last size that this node began a round for.
@@ -502,7 +502,7 @@ impl Signer {
         self.options.node_key.cosign(checkpoint, now.0 / 1_000_000)
     }
 
-    fn ask(&self, node: NodeId, message: Bytes) -> BoxFuture<'static, Answered> {
+    fn ask(&self, node: NodeId, message: Bytes) -> BoxFuture<'static, PeerCosignResponse> {
         let asked = (self.options.ask)(node, message, COSIGN_ANSWERED_WITHIN);
         Box::pin(async move {
             let answer = match timeout(COSIGN_ANSWERED_WITHIN, asked).await {

@@ -255,7 +255,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_panic_and_what_is_read_has_one_spelling(
+        fn decoding_never_panics_and_encodings_are_canonical(
             bytes in prop_oneof![hostile(), proptest::collection::vec(any::<u8>(), 0..80)],
         ) {
             if let Ok(message) = CosignRequest::decode(&bytes) {
@@ -267,7 +267,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_written_is_read_back(
+        fn messages_round_trip(
             text in ".{0,80}",
             root in any::<[u8; 32]>(),
         ) {

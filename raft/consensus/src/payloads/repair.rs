@@ -21,9 +21,9 @@ use tollbook_storage::{Engine, EngineError, PayloadNote};
 
 use super::checked::{CheckedPayloads, RecordRanges};
 use super::{PayloadStatus, Payloads, expired_before};
-use crate::backfill::Reach;
+use crate::backfill::BackfillProgress;
 use crate::backfill::limits::{BYTES_PER_SECOND, READ_BYTES_LIMIT, RETRY_PAUSE};
-use crate::state::{SharedState, look_at};
+use crate::state::{SharedState, read_shared_state};
 use crate::types::NodeId;
 
 /// Interval between scans of the payload folder.
@@ -96,7 +96,7 @@ impl PayloadRepair {
     }
 
     /// Runs until it is dropped. It returns only after a failed sync, which must stop the node.
-    pub(crate) async fn run(mut self, mut reach: watch::Receiver<Reach>) -> EngineError {
+    pub(crate) async fn run(mut self, mut reach: watch::Receiver<BackfillProgress>) -> EngineError {
         let shared = Arc::clone(&self.payloads.shared);
         loop {
             if let Err(error) = self.look().await {
@@ -116,7 +116,7 @@ impl PayloadRepair {
     }
 
     async fn look(&mut self) -> Result<(), EngineError> {
-        let (size, pruned, snapshots, has_payloads) = look_at(&self.state, |state| {
+        let (size, pruned, snapshots, has_payloads) = read_shared_state(&self.state, |state| {
             (
                 state.head().map_or(0, Head::size),
                 state.pruned().map_or(0, |pruned| pruned.before),

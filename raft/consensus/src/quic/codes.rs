@@ -6,7 +6,7 @@ use super::limits::REASON_CHARS_LIMIT;
 
 /// Why a stream or connection was closed. Numeric values are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Code {
+pub(super) enum QuicCloseCode {
     /// Normal completion.
     Done,
     /// The node is stopping.
@@ -33,7 +33,7 @@ pub(super) enum Code {
     Gone,
 }
 
-impl Code {
+impl QuicCloseCode {
     const ALL: [Self; 12] = [
         Self::Done,
         Self::Closing,
@@ -110,13 +110,13 @@ impl Code {
 
 /// Why a stream ended while it was in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lost {
+pub(super) struct StreamLost {
     /// The peer reports that it did not process the message.
     pub(super) undelivered: bool,
     pub(super) reason: String,
 }
 
-impl Lost {
+impl StreamLost {
     pub(super) fn new(reason: &str) -> Self {
         Self {
             undelivered: false,
@@ -125,21 +125,21 @@ impl Lost {
     }
 
     fn code(code: VarInt) -> Self {
-        let known = Code::read(code);
+        let known = QuicCloseCode::read(code);
         Self {
-            undelivered: known.is_some_and(Code::undelivered),
+            undelivered: known.is_some_and(QuicCloseCode::undelivered),
             reason: known.map_or_else(|| unknown(code), |code| code.text().to_owned()),
         }
     }
 }
 
-impl From<ConnectionError> for Lost {
+impl From<ConnectionError> for StreamLost {
     fn from(error: ConnectionError) -> Self {
         Self::new(&reason(&error))
     }
 }
 
-impl From<ReadError> for Lost {
+impl From<ReadError> for StreamLost {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Reset(code) => Self::code(code),
@@ -151,7 +151,7 @@ impl From<ReadError> for Lost {
     }
 }
 
-impl From<WriteError> for Lost {
+impl From<WriteError> for StreamLost {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::Stopped(code) => Self::code(code),
@@ -182,7 +182,7 @@ pub(super) fn reason(error: &ConnectionError) -> String {
                 close.error_code
             ),
         },
-        ConnectionError::ApplicationClosed(close) => Code::read(close.error_code)
+        ConnectionError::ApplicationClosed(close) => QuicCloseCode::read(close.error_code)
             .map_or_else(|| unknown(close.error_code), |code| code.text().to_owned()),
         ConnectionError::Reset => "it has restarted".to_owned(),
         ConnectionError::TimedOut => "it is not responding".to_owned(),
@@ -218,16 +218,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_read_as_they_were_written() {
-        for (at, code) in (0_u32..).zip(Code::ALL) {
+    fn close_codes_round_trip() {
+        for (at, code) in (0_u32..).zip(QuicCloseCode::ALL) {
             assert_eq!(code.wire(), VarInt::from_u32(at));
-            assert_eq!(Code::read(code.wire()), Some(code));
+            assert_eq!(QuicCloseCode::read(code.wire()), Some(code));
         }
-        assert_eq!(Code::read(VarInt::from_u32(12)), None);
+        assert_eq!(QuicCloseCode::read(VarInt::from_u32(12)), None);
     }
 
     #[test]
-    fn alerts_are_told_from_other_errors() {
+    fn tls_alerts_are_distinguished_from_other_errors() {
         assert_eq!(alert(0x100 + 45), Some(45));
         assert_eq!(alert(0xff), None);
         assert_eq!(alert(0x200), None);

@@ -147,7 +147,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_read_alike_however_they_are_cut(
+        fn chunk_boundaries_do_not_affect_the_result(
             bytes in prop::collection::vec(prop_oneof![3 => Just(0_u8), 1 => any::<u8>()], 0..900),
             cuts in prop::collection::vec(1_usize..400, 1..5),
         ) {
@@ -155,7 +155,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_cut_off_is_no_message(
+        fn a_truncated_message_is_not_returned(
             message in prop::collection::vec(any::<u8>(), 1..LIMIT),
             missing in 1_usize..LIMIT,
         ) {

@@ -15,7 +15,7 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
-use super::codes::{Code, Lost};
+use super::codes::{QuicCloseCode, StreamLost};
 use super::limits::{
     CLOSE_TIME, DIAL_ADDRESSES_LIMIT, HANDSHAKE_TIME, JOIN_ANSWER_BYTES_LIMIT,
     JOIN_REQUEST_BYTES_LIMIT, JOIN_TIME,
@@ -24,7 +24,7 @@ use super::shared::{CLOSING, QuicShared, close};
 use super::streams::{StreamReader, StreamWriter, say};
 use super::tls::{JOIN, PeerTlsError, chain, client, dialer_transport};
 use crate::certs::{
-    CaCertificate, CertError, ConnectionEnd, Fingerprint, check, known_by, node_of,
+    CaCertificate, CertError, ConnectionEnd, Fingerprint, callback_verifier, check, node_of,
 };
 use crate::options::WallClock;
 use crate::transport::Urgency;
@@ -60,7 +60,7 @@ pub enum JoinError {
 
 /// The response to a join request, and its sender.
 #[derive(Clone, Debug)]
-pub struct Joined {
+pub struct JoinExchange {
     /// The response body, which may be a rejection.
     pub answer: Bytes,
     /// The CA that matches the fingerprint.
@@ -75,7 +75,7 @@ pub struct Joined {
 /// presented a certificate from the CA with this fingerprint. Must be polled on a tokio runtime.
 ///
 /// Without a fingerprint any CA is accepted. The request must then hold no secret, and the caller
-/// must authenticate the answer and [`Joined::authority`] in another way.
+/// must authenticate the answer and [`JoinExchange::authority`] in another way.
 ///
 /// # Errors
 /// [`JoinError`]; only after `Broken` and `Late` may the request have been carried out.
@@ -85,7 +85,7 @@ pub async fn ask_to_join(
     request: Bytes,
     clock: &WallClock,
     within: Duration,
-) -> Result<Joined, JoinError> {
+) -> Result<JoinExchange, JoinError> {
     let fingerprint = fingerprint.into();
     if request.len() > JOIN_REQUEST_BYTES_LIMIT {
         let (bytes, limit) = (request.len(), JOIN_REQUEST_BYTES_LIMIT);
@@ -150,8 +150,8 @@ async fn ask(
     address: &str,
     fingerprint: Option<Fingerprint>,
     request: Bytes,
-) -> Result<Joined, JoinError> {
-    let broken = |lost: Lost| {
+) -> Result<JoinExchange, JoinError> {
+    let broken = |lost: StreamLost| {
         let (address, reason) = (address.to_owned(), lost.reason);
         if lost.undelivered {
             JoinError::Unreachable { address, reason }
@@ -163,15 +163,15 @@ async fn ask(
     let (authority, (cluster, node)) = shown
         .split_first()
         .and_then(|(own, others)| Some((find(others, fingerprint)?, node_of(own).ok()?)))
-        .ok_or_else(|| broken(Lost::new("its certificate cannot be read")))?;
-    let opened = connection.open_bi().await.map_err(Lost::from);
+        .ok_or_else(|| broken(StreamLost::new("its certificate cannot be read")))?;
+    let opened = connection.open_bi().await.map_err(StreamLost::from);
     let (send, receive) = opened.map_err(broken)?;
     let mut writer = StreamWriter::new(send, Urgency::Usual);
     say(&mut writer, &[], request).await.map_err(broken)?;
     let budget = tokio::sync::Semaphore::new(JOIN_ANSWER_BYTES_LIMIT);
     let mut reader = StreamReader::new(receive, &Arc::new(budget));
     let answer = reader.only(JOIN_ANSWER_BYTES_LIMIT).await;
-    Ok(Joined {
+    Ok(JoinExchange {
         answer: answer.map_err(|failure| broken(failure.into()))?,
         authority,
         cluster,
@@ -184,8 +184,8 @@ fn config(
     clock: &WallClock,
 ) -> Result<quinn::ClientConfig, PeerTlsError> {
     let provider = Arc::new(default_provider());
-    let verifier = known_by(&provider, move |own, others, now| {
-        judge(fingerprint, own, others, now)
+    let verifier = callback_verifier(&provider, move |own, others, now| {
+        check_peer(fingerprint, own, others, now)
     });
     let mut config = client(&provider, clock)?
         .dangerous()
@@ -207,7 +207,7 @@ fn find(shown: &[CertificateDer<'_>], fingerprint: Option<Fingerprint>) -> Optio
 }
 
 /// Accepts only a node certificate that is signed by the CA with this fingerprint.
-fn judge(
+fn check_peer(
     fingerprint: Option<Fingerprint>,
     own: &CertificateDer<'_>,
     others: &[CertificateDer<'_>],
@@ -228,16 +228,16 @@ fn judge(
 pub(super) async fn answer(shared: &Arc<QuicShared>, connection: &Connection) {
     let address = connection.remote_address();
     let Some(hook) = &shared.on_join else {
-        return close(connection, Code::WrongProtocol);
+        return close(connection, QuicCloseCode::WrongProtocol);
     };
     let Ok(permit) = Arc::clone(&shared.joins).try_acquire_owned() else {
         shared.refused(address.ip(), "too many nodes are trying to join");
-        return close(connection, Code::Busy);
+        return close(connection, QuicCloseCode::Busy);
     };
     info!(%address, "received a join request");
     let answered = async {
         let accepted = connection.accept_bi().await;
-        let (send, receive) = accepted.map_err(Lost::from)?;
+        let (send, receive) = accepted.map_err(StreamLost::from)?;
         let mut writer = StreamWriter::new(send, Urgency::Usual);
         let mut reader = StreamReader::new(receive, &shared.budget);
         let request = reader.only(JOIN_REQUEST_BYTES_LIMIT).await?;
@@ -250,23 +250,23 @@ pub(super) async fn answer(shared: &Arc<QuicShared>, connection: &Connection) {
         });
         let answer = answer
             .await
-            .map_err(|_| Lost::new("cannot produce a response"))?;
+            .map_err(|_| StreamLost::new("cannot produce a response"))?;
         let answer = Some(answer).filter(|answer| answer.len() <= JOIN_ANSWER_BYTES_LIMIT);
-        let answer = answer.ok_or_else(|| Lost::new("the response is too long"))?;
+        let answer = answer.ok_or_else(|| StreamLost::new("the response is too long"))?;
         say(&mut writer, &[], answer).await?;
         // The joining node closes when it has the answer.
         connection.closed().await;
-        Ok::<_, Lost>(())
+        Ok::<_, StreamLost>(())
     };
     match timeout(JOIN_TIME, answered).await {
         Ok(Ok(())) => {}
         Ok(Err(lost)) => {
             shared.refused(address.ip(), &lost.reason);
-            close(connection, Code::Malformed);
+            close(connection, QuicCloseCode::Malformed);
         }
         Err(_) => {
             debug!(%address, "timed out responding to a join request");
-            close(connection, Code::Silent);
+            close(connection, QuicCloseCode::Silent);
         }
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info};
 
-use super::codes::{Code, reason};
+use super::codes::{QuicCloseCode, reason};
 use super::limits::{BACK_OFF_FIRST, BACK_OFF_MOST, DIAL_ADDRESSES_LIMIT, DIAL_TIME, LINKS_LIMIT};
 use super::listen::GREETING;
 use super::shared::{QuicShared, add, close, guard};
@@ -23,7 +23,7 @@ use crate::types::NodeId;
 
 /// An outgoing connection on which the peer's greeting has arrived.
 #[derive(Clone, Debug)]
-pub(super) struct Live {
+pub(super) struct LiveConnection {
     pub(super) connection: Connection,
     /// Held by the link and by every stream. The connection is closed once the link has been
     /// replaced and the last stream has ended.
@@ -31,7 +31,7 @@ pub(super) struct Live {
 }
 
 /// A connection, or the reason why dialling failed.
-type Dialled = Result<Live, Arc<str>>;
+type DialResult = Result<LiveConnection, Arc<str>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Links(Mutex<HashMap<NodeId, PeerLink>>);
@@ -48,24 +48,25 @@ struct PeerLink {
 
 #[derive(Debug)]
 enum LinkState {
-    Dialling(watch::Receiver<Option<Dialled>>),
+    Dialling(watch::Receiver<Option<DialResult>>),
     Down { reason: Arc<str>, until: Instant },
-    Up(Live),
+    Up(LiveConnection),
 }
 
-enum Look {
+enum LinkLookup {
     Dial(
-        watch::Sender<Option<Dialled>>,
-        watch::Receiver<Option<Dialled>>,
+        watch::Sender<Option<DialResult>>,
+        watch::Receiver<Option<DialResult>>,
     ),
     Down(Arc<str>),
-    Up(Live),
-    Wait(watch::Receiver<Option<Dialled>>),
+    Up(LiveConnection),
+    Wait(watch::Receiver<Option<DialResult>>),
 }
 
 impl Links {
-    /// Looks up the link to a peer. A caller that gets `Look::Dial` must dial: others wait for it.
-    fn look(&self, to: &Addressee, tls: &Arc<PeerTls>) -> Result<Look, Arc<str>> {
+    /// Looks up the link to a peer. A caller that gets `LinkLookup::Dial` must dial: others wait
+    /// for it.
+    fn look(&self, to: &Addressee, tls: &Arc<PeerTls>) -> Result<LinkLookup, Arc<str>> {
         let mut links = self.0.lock();
         if links.len() >= LINKS_LIMIT && !links.contains_key(&to.node) {
             links.retain(|_, link| link.is_of_use());
@@ -79,12 +80,12 @@ impl Links {
         let mut back_off = BACK_OFF_FIRST;
         if let Some(link) = known {
             match &link.state {
-                LinkState::Dialling(wait) => return Ok(Look::Wait(wait.clone())),
+                LinkState::Dialling(wait) => return Ok(LinkLookup::Wait(wait.clone())),
                 LinkState::Down { reason, until } if Instant::now() < *until => {
-                    return Ok(Look::Down(Arc::clone(reason)));
+                    return Ok(LinkLookup::Down(Arc::clone(reason)));
                 }
                 LinkState::Up(live) if live.connection.close_reason().is_none() => {
-                    return Ok(Look::Up(live.clone()));
+                    return Ok(LinkLookup::Up(live.clone()));
                 }
                 LinkState::Down { .. } => back_off = link.back_off,
                 LinkState::Up(_) => {}
@@ -99,11 +100,11 @@ impl Links {
         };
         // The replaced connection, if any, closes when its last stream ends.
         links.insert(to.node, link);
-        Ok(Look::Dial(done, wait))
+        Ok(LinkLookup::Dial(done, wait))
     }
 
     /// Records the result of a dial, unless a newer dial has begun.
-    fn settle(&self, node: NodeId, done: &watch::Sender<Option<Dialled>>, dialled: &Dialled) {
+    fn settle(&self, node: NodeId, done: &watch::Sender<Option<DialResult>>, dialled: &DialResult) {
         let mut links = self.0.lock();
         let Some(link) = links.get_mut(&node) else {
             return;
@@ -148,19 +149,19 @@ pub(super) async fn connection(
     shared: &Arc<QuicShared>,
     to: &Addressee,
     deadline: Instant,
-) -> Result<Live, LinkError> {
+) -> Result<LiveConnection, LinkError> {
     if shared.running.get().is_none() || shared.stop.is_cancelled() {
         return Err(unreachable(to, "this node's transport is not running"));
     }
     let tls = shared.current();
     let mut wait = match shared.links.look(to, &tls) {
-        Ok(Look::Up(live)) => return Ok(live),
-        Ok(Look::Wait(wait)) => wait,
-        Ok(Look::Dial(done, wait)) => {
+        Ok(LinkLookup::Up(live)) => return Ok(live),
+        Ok(LinkLookup::Wait(wait)) => wait,
+        Ok(LinkLookup::Dial(done, wait)) => {
             shared.spawn(dial(Arc::clone(shared), tls, to.clone(), done));
             wait
         }
-        Ok(Look::Down(reason)) | Err(reason) => return Err(unreachable(to, &reason)),
+        Ok(LinkLookup::Down(reason)) | Err(reason) => return Err(unreachable(to, &reason)),
     };
     let dialled = match timeout_at(deadline, wait.wait_for(Option::is_some)).await {
         Ok(Ok(dialled)) => (*dialled).clone(),
@@ -176,7 +177,7 @@ async fn dial(
     shared: Arc<QuicShared>,
     tls: Arc<PeerTls>,
     to: Addressee,
-    done: watch::Sender<Option<Dialled>>,
+    done: watch::Sender<Option<DialResult>>,
 ) {
     let dialled = tokio::select! {
         () = shared.stop.cancelled() => Err("this node's transport is stopping".into()),
@@ -202,7 +203,7 @@ async fn dial(
 }
 
 /// Resolves the name again, since its addresses may have changed, and tries each address.
-async fn attempt(shared: &Arc<QuicShared>, tls: &Arc<PeerTls>, to: &Addressee) -> Dialled {
+async fn attempt(shared: &Arc<QuicShared>, tls: &Arc<PeerTls>, to: &Addressee) -> DialResult {
     let address = to.peer.peer_address.as_str();
     let addresses: Vec<_> = match timeout(DIAL_TIME, lookup_host(address)).await {
         Ok(Ok(addresses)) => addresses.take(DIAL_ADDRESSES_LIMIT).collect(),
@@ -226,7 +227,7 @@ async fn handshake(
     tls: &Arc<PeerTls>,
     to: &Addressee,
     address: SocketAddr,
-) -> Dialled {
+) -> DialResult {
     let said = |error: &quinn::ConnectionError| Arc::<str>::from(reason(error));
     let name = name_of(&tls.identity.cluster(), to.node);
     let running = shared.running.get().ok_or("the transport is not running")?;
@@ -256,13 +257,13 @@ async fn handshake(
     match greeted.await {
         Ok(true) => {}
         Ok(false) => {
-            close(&connection, Code::Malformed);
+            close(&connection, QuicCloseCode::Malformed);
             return Err("it did not send a valid peer greeting".into());
         }
         Err(error) => return Err(said(&error)),
     }
     let (used, users) = mpsc::channel(1);
-    let live = Live { connection, used };
+    let live = LiveConnection { connection, used };
     shared.spawn(guard(
         Arc::clone(shared),
         live.connection.clone(),

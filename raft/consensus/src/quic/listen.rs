@@ -8,21 +8,25 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tracing::{debug, info};
 
-use super::codes::{Code, Lost, reason};
+use super::codes::{QuicCloseCode, StreamLost, reason};
 use super::join;
 use super::limits::{HANDSHAKE_TIME, MESSAGE_TIME, OPENING_TIME, STREAMS_LIMIT};
 use super::shared::{CLOSING, HandshakeAdmission, HandshakePermit, QuicShared, add, close, guard};
 use super::streams::{ReadFailure, StreamKind, StreamReader, StreamWriter, limit, say, take};
-use super::tls::Who;
+use super::tls::IncomingClient;
 use crate::certs::{ConnectionEnd, key_of};
-use crate::transport::{Service, Urgency};
+use crate::transport::{PeerMessageHandler, Urgency};
 use crate::types::NodeId;
 
 /// The first byte that a listener sends after it accepts a peer: the protocol version.
 pub(super) const GREETING: [u8; 1] = [1];
 
 /// Accepts connections until the transport stops.
-pub(super) async fn listen(shared: Arc<QuicShared>, endpoint: Endpoint, service: Arc<dyn Service>) {
+pub(super) async fn listen(
+    shared: Arc<QuicShared>,
+    endpoint: Endpoint,
+    service: Arc<dyn PeerMessageHandler>,
+) {
     while let Some(Some(incoming)) = shared.stop.run_until_cancelled(endpoint.accept()).await {
         admit(&shared, incoming, &service);
     }
@@ -30,7 +34,7 @@ pub(super) async fn listen(shared: Arc<QuicShared>, endpoint: Endpoint, service:
 }
 
 /// Decides whether to start a handshake. Only the claimed source address is known so far.
-fn admit(shared: &Arc<QuicShared>, incoming: Incoming, service: &Arc<dyn Service>) {
+fn admit(shared: &Arc<QuicShared>, incoming: Incoming, service: &Arc<dyn PeerMessageHandler>) {
     let proved = incoming.remote_address_validated();
     match shared.slots.take(incoming.remote_address().ip(), proved) {
         HandshakeAdmission::Free(slot) => {
@@ -58,7 +62,7 @@ async fn greet(
     shared: Arc<QuicShared>,
     incoming: Incoming,
     slot: HandshakePermit,
-    service: Arc<dyn Service>,
+    service: Arc<dyn PeerMessageHandler>,
 ) {
     let address = incoming.remote_address();
     let connecting = match incoming.accept() {
@@ -73,9 +77,9 @@ async fn greet(
     let who = shared.current().dialer(&connection);
     drop(slot);
     match who {
-        Ok(Who::Peer(node, certificate)) => {
+        Ok(IncomingClient::Peer(node, certificate)) => {
             if !key_of(&certificate).is_ok_and(|key| service.knows(node, &key)) {
-                close(&connection, Code::ForeignCertificate);
+                close(&connection, QuicCloseCode::ForeignCertificate);
                 return shared.refused(
                     address.ip(),
                     "its key does not match the member that it claims to be",
@@ -99,7 +103,7 @@ async fn greet(
             answer(&shared, node, &connection, &service).await;
             shared.peers.remove(node, &connection);
         }
-        Ok(Who::Joins) => join::answer(&shared, &connection).await,
+        Ok(IncomingClient::Joins) => join::answer(&shared, &connection).await,
         Err(code) => {
             close(&connection, code);
             shared.refused(address.ip(), code.text());
@@ -107,7 +111,7 @@ async fn greet(
     }
 }
 
-async fn say_greeting(connection: &Connection) -> Result<(), Lost> {
+async fn say_greeting(connection: &Connection) -> Result<(), StreamLost> {
     let mut stream = connection.open_uni().await?;
     stream.write_all(&GREETING).await?;
     // An error means that the connection has closed, which the next accept detects.
@@ -120,14 +124,14 @@ async fn answer(
     shared: &Arc<QuicShared>,
     node: NodeId,
     connection: &Connection,
-    service: &Arc<dyn Service>,
+    service: &Arc<dyn PeerMessageHandler>,
 ) {
     // Limit running calls too: a dialer can abandon streams and open more while their calls run.
     let calls = usize::try_from(STREAMS_LIMIT).unwrap_or(usize::MAX);
     let calls = Arc::new(Semaphore::new(calls));
     while let Ok((send, receive)) = connection.accept_bi().await {
         let Ok(permit) = Arc::clone(&calls).try_acquire_owned() else {
-            refuse(shared, send, receive, Code::Busy);
+            refuse(shared, send, receive, QuicCloseCode::Busy);
             continue;
         };
         let streams = stream(
@@ -141,7 +145,7 @@ async fn answer(
     }
 }
 
-fn refuse(shared: &QuicShared, send: SendStream, mut receive: RecvStream, code: Code) {
+fn refuse(shared: &QuicShared, send: SendStream, mut receive: RecvStream, code: QuicCloseCode) {
     StreamWriter::new(send, Urgency::Usual).reset(code);
     // An error means that the stream has already ended.
     drop(receive.stop(code.wire()));
@@ -154,7 +158,7 @@ async fn stream(
     node: NodeId,
     (send, receive): (SendStream, RecvStream),
     permit: OwnedSemaphorePermit,
-    service: Arc<dyn Service>,
+    service: Arc<dyn PeerMessageHandler>,
 ) {
     let mut reader = StreamReader::new(receive, &shared.budget);
     let opening = timeout(OPENING_TIME, reader.opening()).await;
@@ -170,7 +174,7 @@ async fn stream(
                 &shared,
                 writer,
                 reader,
-                ReadFailure::Refused(Code::Malformed),
+                ReadFailure::Refused(QuicCloseCode::Malformed),
             );
         }
     };
@@ -191,7 +195,7 @@ async fn call(
     mut writer: StreamWriter,
     mut reader: StreamReader,
     urgency: Urgency,
-    service: &Arc<dyn Service>,
+    service: &Arc<dyn PeerMessageHandler>,
 ) {
     let message: Bytes = match timeout(MESSAGE_TIME, reader.only(limit(urgency))).await {
         Ok(Ok(message)) => message,
@@ -201,15 +205,15 @@ async fn call(
                 shared,
                 writer,
                 reader,
-                ReadFailure::Refused(Code::Malformed),
+                ReadFailure::Refused(QuicCloseCode::Malformed),
             );
         }
     };
     // Runs to completion even if the dialer gives up, because handlers are not cancel-safe.
     let answer = service.call(node, message).await;
     if answer.len() > limit(urgency) {
-        writer.reset(Code::Gone);
-        shared.refused_stream(Code::TooLong);
+        writer.reset(QuicCloseCode::Gone);
+        shared.refused_stream(QuicCloseCode::TooLong);
         return;
     }
     if let Err(lost) = say(&mut writer, &[], answer).await {

@@ -55,11 +55,11 @@ use self::streams::CallFailure;
 use self::tls::{PeerTls, PeerTlsError};
 use crate::certs::{CertError, PeerIdentity};
 use crate::options::WallClock;
-use crate::transport::{Addressee, Channel, LinkError, PeerTransport, Service, Urgency};
+use crate::transport::{Addressee, Channel, LinkError, PeerMessageHandler, PeerTransport, Urgency};
 use crate::types::NodeId;
 
 pub use self::frames::{FrameReader, FrameTooLong};
-pub use self::join::{JoinError, Joined, ask_to_join};
+pub use self::join::{JoinError, JoinExchange, ask_to_join};
 pub use self::shared::QuicStats;
 
 /// Handles a join request. The sender is not authenticated, and its address may be only temporary.
@@ -240,7 +240,7 @@ impl Quic {
 /// Knows no peer, so no peer's message reaches it.
 struct JoinsOnly;
 
-impl Service for JoinsOnly {
+impl PeerMessageHandler for JoinsOnly {
     fn knows(&self, _from: NodeId, _key: &[u8; 32]) -> bool {
         false
     }
@@ -255,7 +255,7 @@ impl Service for JoinsOnly {
 }
 
 impl PeerTransport for Quic {
-    fn serve(&self, service: Arc<dyn Service>) {
+    fn serve(&self, service: Arc<dyn PeerMessageHandler>) {
         let socket = self.socket.lock().take();
         let Some((socket, config)) = socket else {
             error!("the peer transport was started twice");
@@ -382,7 +382,7 @@ fn late(
 ) -> LinkError {
     if heard(connection) == heard_before {
         add(&shared.counts.silent);
-        close(connection, codes::Code::Silent);
+        close(connection, codes::QuicCloseCode::Silent);
     }
     LinkError::Late { node: to.node }
 }

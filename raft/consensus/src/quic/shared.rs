@@ -17,7 +17,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 use super::JoinHook;
-use super::codes::Code;
+use super::codes::QuicCloseCode;
 use super::limits::{
     CERTIFICATE_CHECK_EVERY, CONNECTIONS_PER_PEER_LIMIT, HANDSHAKES_LIMIT,
     HANDSHAKES_PER_ADDRESS_LIMIT, INBOUND_BYTES_LIMIT, JOINS_LIMIT, MESSAGE_BYTES_FREE,
@@ -81,7 +81,7 @@ pub(super) struct QuicShared {
     pub(super) links: Links,
     pub(super) budget: Arc<Semaphore>,
     pub(super) joins: Arc<Semaphore>,
-    pub(super) slots: Arc<Slots>,
+    pub(super) slots: Arc<HandshakeSlots>,
     pub(super) peers: PeerConnections,
     /// Reused when the identity changes, so that the retry token key stays the same.
     listens: Mutex<ServerConfig>,
@@ -105,7 +105,7 @@ impl QuicShared {
             links: Links::default(),
             budget: Arc::new(Semaphore::new(INBOUND_BYTES_LIMIT / MESSAGE_BYTES_FREE)),
             joins: Arc::new(Semaphore::new(JOINS_LIMIT)),
-            slots: Arc::new(Slots::default()),
+            slots: Arc::new(HandshakeSlots::default()),
             peers: PeerConnections::default(),
             listens: Mutex::new(listens),
         }
@@ -137,7 +137,7 @@ impl QuicShared {
         }
     }
 
-    pub(super) fn refused_stream(&self, code: Code) {
+    pub(super) fn refused_stream(&self, code: QuicCloseCode) {
         add(&self.counts.streams_refused);
         warn!(
             reason = code.text(),
@@ -165,7 +165,7 @@ impl QuicShared {
     }
 }
 
-pub(super) fn close(connection: &Connection, code: Code) {
+pub(super) fn close(connection: &Connection, code: QuicCloseCode) {
     connection.close(code.wire(), b"");
 }
 
@@ -188,14 +188,14 @@ pub(super) async fn guard(
                 node,
                 "closed a connection: its certificate has expired, or its CA is no longer trusted"
             );
-            return close(&connection, Code::LapsedCertificate);
+            return close(&connection, QuicCloseCode::LapsedCertificate);
         }
         tokio::select! {
             reason = connection.closed() => {
                 info!(node, %reason, "a connection to a member closed");
                 return;
             }
-            () = unused(&mut users) => return close(&connection, Code::Done),
+            () = unused(&mut users) => return close(&connection, QuicCloseCode::Done),
             () = shared.stop.cancelled() => return,
             _ = identities.changed() => {}
             () = sleep(CERTIFICATE_CHECK_EVERY) => {}
@@ -225,7 +225,7 @@ impl PeerConnections {
         if own.len() > CONNECTIONS_PER_PEER_LIMIT
             && let Some(oldest) = own.pop_front()
         {
-            close(&oldest, Code::Replaced);
+            close(&oldest, QuicCloseCode::Replaced);
         }
     }
 
@@ -243,7 +243,7 @@ impl PeerConnections {
 
 /// The number of handshakes in progress, by source address.
 #[derive(Debug, Default)]
-pub(super) struct Slots(Mutex<HashMap<IpAddr, usize>>);
+pub(super) struct HandshakeSlots(Mutex<HashMap<IpAddr, usize>>);
 
 /// Whether a handshake may begin.
 #[derive(Debug)]
@@ -254,7 +254,7 @@ pub(super) enum HandshakeAdmission {
     Full,
 }
 
-impl Slots {
+impl HandshakeSlots {
     pub(super) fn take(self: &Arc<Self>, address: IpAddr, proved: bool) -> HandshakeAdmission {
         let mut slots = self.0.lock();
         let all: usize = slots.values().sum();
@@ -276,7 +276,7 @@ impl Slots {
 /// A handshake slot, released on drop.
 #[derive(Debug)]
 pub(super) struct HandshakePermit {
-    slots: Arc<Slots>,
+    slots: Arc<HandshakeSlots>,
     address: IpAddr,
 }
 
@@ -293,7 +293,7 @@ impl Drop for HandshakePermit {
 }
 
 /// The close code for a graceful shutdown of the endpoint.
-pub(super) const CLOSING: VarInt = Code::Closing.wire();
+pub(super) const CLOSING: VarInt = QuicCloseCode::Closing.wire();
 
 #[cfg(test)]
 mod tests {
@@ -305,7 +305,7 @@ mod tests {
 
     #[test]
     fn one_address_does_not_take_all_slots() {
-        let slots = Arc::new(Slots::default());
+        let slots = Arc::new(HandshakeSlots::default());
         let mut taken = Vec::new();
         while let HandshakeAdmission::Free(slot) = slots.take(address(1), true) {
             taken.push(slot);
@@ -320,8 +320,8 @@ mod tests {
     }
 
     #[test]
-    fn all_addresses_together_do_not_take_more_than_there_are() {
-        let slots = Arc::new(Slots::default());
+    fn the_total_number_of_handshakes_is_limited() {
+        let slots = Arc::new(HandshakeSlots::default());
         let mut taken = Vec::new();
         for last in 0..=u8::MAX {
             if let HandshakeAdmission::Free(slot) = slots.take(address(last), true) {
@@ -332,8 +332,8 @@ mod tests {
     }
 
     #[test]
-    fn beyond_a_few_an_address_must_be_proved() {
-        let slots = Arc::new(Slots::default());
+    fn address_validation_is_required_under_load() {
+        let slots = Arc::new(HandshakeSlots::default());
         let mut taken = Vec::new();
         while let HandshakeAdmission::Free(slot) = slots.take(address(1), false) {
             taken.push(slot);

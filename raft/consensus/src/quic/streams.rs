@@ -8,13 +8,13 @@ use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::warn;
 
-use super::codes::{Code, Lost};
+use super::codes::{QuicCloseCode, StreamLost};
 use super::frames::{FrameReader, FrameTooLong, length};
 use super::limits::{
     BULK_BYTES_LIMIT, MESSAGE_BYTES_FREE, READ_CHUNKS, URGENT_BYTES_LIMIT, USUAL_BYTES_LIMIT,
     WRITE_MESSAGES,
 };
-use super::links::Live;
+use super::links::LiveConnection;
 use super::shared::QuicShared;
 use crate::transport::{CHANNEL_MESSAGES, Channel, Urgency};
 
@@ -79,22 +79,24 @@ const fn priority(urgency: Urgency) -> i32 {
 #[derive(Debug)]
 pub(super) enum ReadFailure {
     /// The peer reset the stream, or the connection was lost.
-    Lost(Lost),
+    Lost(StreamLost),
     /// This node rejects the data, because it is invalid or exceeds a limit.
-    Refused(Code),
+    Refused(QuicCloseCode),
 }
 
 impl From<FrameTooLong> for ReadFailure {
     fn from(_: FrameTooLong) -> Self {
-        Self::Refused(Code::TooLong)
+        Self::Refused(QuicCloseCode::TooLong)
     }
 }
 
-impl From<ReadFailure> for Lost {
+impl From<ReadFailure> for StreamLost {
     fn from(failure: ReadFailure) -> Self {
         match failure {
             ReadFailure::Lost(lost) => lost,
-            ReadFailure::Refused(Code::TooLong) => Self::new("its message is longer than allowed"),
+            ReadFailure::Refused(QuicCloseCode::TooLong) => {
+                Self::new("its message is longer than allowed")
+            }
             ReadFailure::Refused(_) => Self::new("cannot decode its message"),
         }
     }
@@ -119,7 +121,7 @@ impl StreamReader {
     }
 
     pub(super) async fn opening(&mut self) -> Result<StreamPreamble, ReadFailure> {
-        read_opening(self.bytes().await?).ok_or(ReadFailure::Refused(Code::Malformed))
+        read_opening(self.bytes().await?).ok_or(ReadFailure::Refused(QuicCloseCode::Malformed))
     }
 
     /// Reads `N` bytes that have no length prefix.
@@ -129,7 +131,7 @@ impl StreamReader {
                 return Ok(bytes);
             }
             if !self.fill().await? {
-                return Err(ReadFailure::Refused(Code::Malformed));
+                return Err(ReadFailure::Refused(QuicCloseCode::Malformed));
             }
         }
     }
@@ -144,7 +146,7 @@ impl StreamReader {
                 return if self.frames.is_empty() {
                     Ok(None)
                 } else {
-                    Err(ReadFailure::Refused(Code::Malformed))
+                    Err(ReadFailure::Refused(QuicCloseCode::Malformed))
                 };
             }
         }
@@ -154,14 +156,14 @@ impl StreamReader {
     /// cleanly when its writer is dropped, so the length must be checked too.
     pub(super) async fn only(&mut self, limit: usize) -> Result<Bytes, ReadFailure> {
         let message = self.frame(limit).await?;
-        let message = message.ok_or(ReadFailure::Refused(Code::Malformed))?;
+        let message = message.ok_or(ReadFailure::Refused(QuicCloseCode::Malformed))?;
         match self.frame(limit).await? {
             None => Ok(message),
-            Some(_) => Err(ReadFailure::Refused(Code::Malformed)),
+            Some(_) => Err(ReadFailure::Refused(QuicCloseCode::Malformed)),
         }
     }
 
-    pub(super) fn stop(&mut self, code: Code) {
+    pub(super) fn stop(&mut self, code: QuicCloseCode) {
         // An error means that the stream has already ended.
         drop(self.stream.stop(code.wire()));
     }
@@ -190,10 +192,10 @@ impl StreamReader {
         let Some(more) = units.checked_sub(counted).filter(|more| *more > 0) else {
             return Ok(());
         };
-        let more = u32::try_from(more).map_err(|_| ReadFailure::Refused(Code::Busy))?;
+        let more = u32::try_from(more).map_err(|_| ReadFailure::Refused(QuicCloseCode::Busy))?;
         let more = Arc::clone(&self.budget)
             .try_acquire_many_owned(more)
-            .map_err(|_| ReadFailure::Refused(Code::Busy))?;
+            .map_err(|_| ReadFailure::Refused(QuicCloseCode::Busy))?;
         match &mut self.counted {
             Some(counted) => counted.merge(more),
             None => self.counted = Some(more),
@@ -230,7 +232,7 @@ pub(super) struct StreamWriter(Option<SendStream>);
 
 impl Drop for StreamWriter {
     fn drop(&mut self) {
-        self.reset(Code::Gone);
+        self.reset(QuicCloseCode::Gone);
     }
 }
 
@@ -241,10 +243,10 @@ impl StreamWriter {
         Self(Some(stream))
     }
 
-    pub(super) async fn write(&mut self, chunks: &mut [Bytes]) -> Result<(), Lost> {
+    pub(super) async fn write(&mut self, chunks: &mut [Bytes]) -> Result<(), StreamLost> {
         match &mut self.0 {
             Some(stream) => Ok(stream.write_all_chunks(chunks).await?),
-            None => Err(Lost::new("the stream has ended")),
+            None => Err(StreamLost::new("the stream has ended")),
         }
     }
 
@@ -255,7 +257,7 @@ impl StreamWriter {
         Some(stream)
     }
 
-    pub(super) fn reset(&mut self, code: Code) {
+    pub(super) fn reset(&mut self, code: QuicCloseCode) {
         if let Some(mut stream) = self.0.take() {
             // An error means that the stream has already ended.
             drop(stream.reset(code.wire()));
@@ -268,23 +270,23 @@ pub(super) async fn say(
     writer: &mut StreamWriter,
     ahead: &[u8],
     message: Bytes,
-) -> Result<(), Lost> {
-    let length = length(&message).ok_or_else(|| Lost::new("the message is too long"))?;
+) -> Result<(), StreamLost> {
+    let length = length(&message).ok_or_else(|| StreamLost::new("the message is too long"))?;
     let ahead = Bytes::from([ahead, &length].concat());
     writer.write(&mut [ahead, message]).await?;
     writer
         .finish()
         .map(drop)
-        .ok_or_else(|| Lost::new("the stream has ended"))
+        .ok_or_else(|| StreamLost::new("the stream has ended"))
 }
 
 /// Whether a failed call may have been delivered.
 #[derive(Debug)]
 pub(super) enum CallFailure {
     /// The message was not delivered.
-    Unsent(Lost),
+    Unsent(StreamLost),
     /// The message may have been delivered.
-    Sent(Lost),
+    Sent(StreamLost),
 }
 
 /// The dialer's end of a call.
@@ -303,7 +305,7 @@ pub(super) async fn call(
         .map_err(CallFailure::Unsent)?;
     let mut reader = StreamReader::new(receive, budget);
     reader.only(limit(urgency)).await.map_err(|failure| {
-        let lost = Lost::from(failure);
+        let lost = StreamLost::from(failure);
         if lost.undelivered {
             CallFailure::Unsent(lost)
         } else {
@@ -315,16 +317,16 @@ pub(super) async fn call(
 /// Opens a channel as the dialer, and waits until the listener accepts it.
 pub(super) async fn open(
     shared: &Arc<QuicShared>,
-    live: &Live,
+    live: &LiveConnection,
     urgency: Urgency,
-) -> Result<Channel, Lost> {
+) -> Result<Channel, StreamLost> {
     let (send, receive) = live.connection.open_bi().await?;
     let mut writer = StreamWriter::new(send, urgency);
     let ahead = write_opening((StreamKind::Channel, urgency));
     writer.write(&mut [Bytes::copy_from_slice(&ahead)]).await?;
     let mut reader = StreamReader::new(receive, &shared.budget);
     if reader.bytes().await? != [TAKEN] {
-        return Err(Lost::new("cannot decode its message"));
+        return Err(StreamLost::new("cannot decode its message"));
     }
     Ok(pump(shared, writer, reader, urgency, Some(&live.used)))
 }
@@ -335,7 +337,7 @@ pub(super) async fn take(
     mut writer: StreamWriter,
     reader: StreamReader,
     urgency: Urgency,
-) -> Result<Channel, Lost> {
+) -> Result<Channel, StreamLost> {
     writer.write(&mut [Bytes::from_static(&[TAKEN])]).await?;
     Ok(pump(shared, writer, reader, urgency, None))
 }
@@ -395,7 +397,7 @@ async fn write_all(
                     bytes,
                     limit, "a message is too long to send; closed its stream"
                 );
-                writer.reset(Code::TooLong);
+                writer.reset(QuicCloseCode::TooLong);
                 return;
             };
             chunks.push(length);
@@ -419,7 +421,7 @@ async fn read_all(
         let frame = tokio::select! {
             biased;
             () = inbound.closed() => {
-                reader.stop(Code::Gone);
+                reader.stop(QuicCloseCode::Gone);
                 return;
             }
             frame = reader.frame(limit(urgency)) => frame,
@@ -444,7 +446,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn openings_read_as_they_were_written_and_no_others_do() {
+    fn only_valid_stream_preambles_are_decoded() {
         let mut good = 0;
         for first in 0..=u8::MAX {
             for second in 0..=u8::MAX {

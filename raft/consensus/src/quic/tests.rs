@@ -17,7 +17,7 @@ const DONE_WITHIN: Duration = Duration::from_secs(20);
 
 struct Silent;
 
-impl Service for Silent {
+impl PeerMessageHandler for Silent {
     fn knows(&self, _from: NodeId, _key: &[u8; 32]) -> bool {
         true
     }
@@ -48,7 +48,7 @@ fn node(authority: &Authority, node: NodeId) -> Arc<Quic> {
 }
 
 #[tokio::test]
-async fn a_connection_that_another_took_the_place_of_ends_with_its_last_stream() {
+async fn a_replaced_connection_closes_after_its_last_stream() {
     let authority = Authority::generate(CLUSTER, NOW).unwrap();
     let (one, two) = (node(&authority, 1), node(&authority, 2));
     let to = Addressee {

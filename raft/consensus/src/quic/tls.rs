@@ -20,7 +20,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use zeroize::Zeroizing;
 
-use super::codes::Code;
+use super::codes::QuicCloseCode;
 use super::limits::{
     CONNECTION_WINDOW, FIRST_RTT, IDLE_TIME, KEEP_ALIVE, STREAM_WINDOW, STREAMS_LIMIT,
 };
@@ -65,7 +65,7 @@ impl fmt::Debug for PeerTls {
 
 /// The client of an incoming connection.
 #[derive(Debug)]
-pub(super) enum Who {
+pub(super) enum IncomingClient {
     /// An unauthenticated node that wants to join.
     Joins,
     /// A node of this cluster.
@@ -123,18 +123,18 @@ impl PeerTls {
     }
 
     /// Identifies the client. TLS has already verified its certificate, if it presented one.
-    pub(super) fn dialer(&self, connection: &Connection) -> Result<Who, Code> {
+    pub(super) fn dialer(&self, connection: &Connection) -> Result<IncomingClient, QuicCloseCode> {
         let certificate = certificate(connection);
         match (protocol(connection).as_deref(), certificate) {
-            (Some(PEER), None) => Err(Code::NoCertificate),
+            (Some(PEER), None) => Err(QuicCloseCode::NoCertificate),
             (Some(PEER), Some(certificate)) => match node_of(&certificate) {
                 Ok((cluster, node)) if cluster == self.identity.cluster() => {
-                    Ok(Who::Peer(node, certificate))
+                    Ok(IncomingClient::Peer(node, certificate))
                 }
-                Ok(_) | Err(_) => Err(Code::ForeignCertificate),
+                Ok(_) | Err(_) => Err(QuicCloseCode::ForeignCertificate),
             },
-            (Some(JOIN), None) => Ok(Who::Joins),
-            (Some(_) | None, Some(_) | None) => Err(Code::WrongProtocol),
+            (Some(JOIN), None) => Ok(IncomingClient::Joins),
+            (Some(_) | None, Some(_) | None) => Err(QuicCloseCode::WrongProtocol),
         }
     }
 
@@ -145,11 +145,11 @@ impl PeerTls {
         &self,
         connection: &Connection,
         to: &Addressee,
-    ) -> Result<CertificateDer<'static>, Code> {
+    ) -> Result<CertificateDer<'static>, QuicCloseCode> {
         if protocol(connection).as_deref() != Some(PEER) {
-            return Err(Code::WrongProtocol);
+            return Err(QuicCloseCode::WrongProtocol);
         }
-        let certificate = certificate(connection).ok_or(Code::NoCertificate)?;
+        let certificate = certificate(connection).ok_or(QuicCloseCode::NoCertificate)?;
         let (named, key) = (node_of(&certificate), key_of(&certificate));
         match (named, key) {
             (Ok(named), Ok(key))
@@ -157,7 +157,7 @@ impl PeerTls {
             {
                 Ok(certificate)
             }
-            (Ok(_) | Err(_), Ok(_) | Err(_)) => Err(Code::ForeignCertificate),
+            (Ok(_) | Err(_), Ok(_) | Err(_)) => Err(QuicCloseCode::ForeignCertificate),
         }
     }
 

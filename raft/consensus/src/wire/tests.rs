@@ -215,7 +215,7 @@ fn again(name: &str, message: &Bytes) -> Result<Bytes, StoredBytesError> {
     clippy::disallowed_methods,
     reason = "a golden file needs no durability"
 )]
-fn messages_are_what_they_were() {
+fn messages_match_the_golden_file() {
     let lines: String = messages()
         .iter()
         .map(|(name, message)| format!("{name}: {}\n", tollbook_audit::hex(message)))
@@ -236,7 +236,7 @@ fn messages_read_back() {
 }
 
 #[test]
-fn a_changed_byte_and_a_cut_are_seen() {
+fn changed_bytes_and_truncation_are_detected() {
     for (name, message) in messages() {
         for at in 0..message.len() {
             let mut changed = BytesMut::from(message.as_ref());
@@ -252,7 +252,7 @@ fn a_changed_byte_and_a_cut_are_seen() {
 
 /// With a recomputed checksum, a changed message may decode as another one, but never panics.
 #[test]
-fn a_changed_byte_under_a_right_check_reads_as_itself_or_not_at_all() {
+fn a_changed_message_with_a_valid_checksum_round_trips_or_is_rejected() {
     for (name, message) in messages() {
         for at in 0..message.len() - 4 {
             for flip in [1, 0x80, 0xff] {
@@ -270,7 +270,7 @@ fn a_changed_byte_under_a_right_check_reads_as_itself_or_not_at_all() {
 }
 
 #[test]
-fn another_version_is_told_apart() {
+fn another_protocol_version_is_reported() {
     let message = PeerRequest::ReadIndex.encode(&header());
     let mut other = BytesMut::from(&message[..message.len() - 4]);
     other[0] = 2;

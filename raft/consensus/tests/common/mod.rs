@@ -10,9 +10,11 @@ use tokio::runtime::{Builder, Runtime};
 
 use tollbook_audit::frame::{Frame, next_frame};
 use tollbook_audit::tree::{Tree, leaf_hash};
-use tollbook_raft::{Cluster, ClusterOptions, CommitError, MaxSigned, Replay, StartError, limits};
+use tollbook_raft::{
+    Cluster, ClusterOptions, CommitError, FlushPolicy, MaxSigned, StartError, limits,
+};
 use tollbook_state::command::{Command, Genesis, Micros, ServerId, ServerPut, Upstream};
-use tollbook_state::{CommandResult, Sealed, State};
+use tollbook_state::{CommandResult, State, TreeHead};
 use tollbook_storage::{Crash, Disk, Engine, Memory};
 
 /// How one run of the node ended.
@@ -83,7 +85,7 @@ impl Machine {
     }
 
     /// Replaces this machine's segments with those of `other`.
-    pub(crate) fn take_book_of(&self, other: &Self) {
+    pub(crate) fn take_audit_log_of(&self, other: &Self) {
         let theirs = other.disk.segments();
         self.disk.edit_segments(|ours| *ours = theirs);
     }
@@ -96,7 +98,7 @@ impl Machine {
         let runtime = runtime();
         runtime.block_on(async {
             let memory = Memory::open(&self.disk).unwrap();
-            match Cluster::start_here(options, memory).await {
+            match Cluster::start_on_current_runtime(options, memory).await {
                 Ok(_) => panic!("it serves"),
                 Err(error) => error,
             }
@@ -109,7 +111,7 @@ impl Machine {
 
     pub(crate) fn steps_of_a_life(mut self) -> u64 {
         assert_eq!(self.live(), Outcome::Orderly);
-        self.check_book();
+        self.check_audit_log();
         self.disk.steps()
     }
 
@@ -141,7 +143,7 @@ impl Machine {
             let purged = memory.log_range().is_some_and(|(first, _)| first > 0);
             self.exercised.purged_logs += u64::from(purged);
             self.exercised.torn_tails += u64::from(self.has_torn_tail());
-            let (cluster, node) = match Cluster::start_here(options, memory).await {
+            let (cluster, node) = match Cluster::start_on_current_runtime(options, memory).await {
                 Ok(started) => started,
                 Err(StartError::Failure(failure)) if self.disk.is_dead() => {
                     drop(failure);
@@ -179,12 +181,12 @@ impl Machine {
         let frames = Arc::clone(&self.frames);
         let died = Arc::clone(died);
         let mut options = ClusterOptions::new(1, self.boot, clock);
-        options.replay = Replay {
+        options.replay = FlushPolicy {
             bytes: u64::MAX,
             entries: 5,
             keep: 2,
             held: 0,
-            ..Replay::default()
+            ..FlushPolicy::default()
         };
         options.max_signed = self.signed;
         options.on_failure = Arc::new(move |_| died.store(true, Ordering::Relaxed));
@@ -269,7 +271,9 @@ impl Machine {
                     assert_eq!(count, 1, "{command:?}");
                     self.acknowledge(first, text);
                 }
-                Ok(CommandResult::Sealed(Sealed { size, .. })) => self.acknowledge(size - 1, text),
+                Ok(CommandResult::Sealed(TreeHead { size, .. })) => {
+                    self.acknowledge(size - 1, text);
+                }
                 Ok(CommandResult::Put { .. }) => {}
                 Ok(other) => panic!("{command:?}: {other:?}"),
                 Err(error) => assert!(self.disk.is_dead(), "{command:?}: {error}"),
@@ -284,8 +288,8 @@ impl Machine {
     }
 
     /// Treats an offered seal as signed: the log must never again end before it.
-    fn note_signed(&mut self, sealed: &Option<Sealed>) {
-        let Some(Sealed { size, root, .. }) = *sealed else {
+    fn note_signed(&mut self, sealed: &Option<TreeHead>) {
+        let Some(TreeHead { size, root, .. }) = *sealed else {
             return;
         };
         if self.signed.is_none_or(|signed| signed.size < size) {
@@ -309,7 +313,7 @@ impl Machine {
 
     /// Checks that the audit log is one unbroken chain, has all acknowledged records, and matches
     /// the signed root.
-    pub(crate) fn check_book(&self) {
+    pub(crate) fn check_audit_log(&self) {
         let records = self.records();
         assert!(self.served > 0);
         for (index, text) in &self.acknowledged {

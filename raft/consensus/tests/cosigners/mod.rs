@@ -11,12 +11,12 @@ use tokio::task::JoinSet;
 
 use tollbook_audit::note::{Checkpoint, LogKey, NodeKey, Note, VerifierKey};
 use tollbook_audit::trust::{Trust, cluster_text};
-use tollbook_raft::backfill::Reach;
+use tollbook_raft::backfill::BackfillProgress;
 use tollbook_raft::{
     AskPeer, ClusterView, CosignError, CosignOptions, Cosigner, Divergence, LinkError, NodeId,
-    Notebook, NotebookError, PromiseError, Root, cosigner,
+    PromiseError, Root, SigningStore, SigningStoreError, cosigner,
 };
-use tollbook_state::Sealed;
+use tollbook_state::TreeHead;
 use tollbook_state::command::Micros;
 
 pub(crate) const ORIGIN: &str = "acme.example/tollbook/c1";
@@ -119,7 +119,7 @@ impl Disk {
         Ok(())
     }
 
-    fn keep(&mut self, size: u64, note: String) -> Result<(), NotebookError> {
+    fn keep(&mut self, size: u64, note: String) -> Result<(), SigningStoreError> {
         let newest = self.notes.keys().next_back().copied().unwrap_or(0);
         assert!(size > newest, "{size} after {newest}");
         self.notes.insert(size, note);
@@ -151,16 +151,19 @@ impl SharedDisk {
     }
 }
 
-impl Notebook for SharedDisk {
+impl SigningStore for SharedDisk {
     fn promise(&self, size: u64, root: Root) -> BoxFuture<'static, Result<(), PromiseError>> {
         self.write(move |disk| disk.promise(size, root))
     }
 
-    fn keep(&self, size: u64, note: String) -> BoxFuture<'static, Result<(), NotebookError>> {
+    fn keep(&self, size: u64, note: String) -> BoxFuture<'static, Result<(), SigningStoreError>> {
         self.write(move |disk| disk.keep(size, note))
     }
 
-    fn diverged(&self, divergence: Divergence) -> BoxFuture<'static, Result<(), NotebookError>> {
+    fn diverged(
+        &self,
+        divergence: Divergence,
+    ) -> BoxFuture<'static, Result<(), SigningStoreError>> {
         self.write(move |disk| {
             disk.divergence = Some(divergence);
             Ok(())
@@ -215,7 +218,7 @@ impl Net {
 }
 
 pub(crate) struct Running {
-    pub(crate) sealed: watch::Sender<Option<Sealed>>,
+    pub(crate) sealed: watch::Sender<Option<TreeHead>>,
     pub(crate) cosigner: Cosigner,
     pub(crate) told: Arc<Mutex<Vec<Divergence>>>,
     tasks: JoinSet<Result<(), CosignError>>,
@@ -341,7 +344,7 @@ impl World {
 
     /// Offers a size and root to the node for signing.
     pub(crate) fn seal(&self, node: NodeId, size: u64, root: Root) {
-        self.nodes[&node].sealed.send_replace(Some(Sealed {
+        self.nodes[&node].sealed.send_replace(Some(TreeHead {
             size,
             root,
             body: checkpoint(size, root).body().into_bytes(),
@@ -405,8 +408,8 @@ impl World {
     }
 }
 
-pub(crate) fn reach(hole: Option<u64>) -> watch::Receiver<Reach> {
-    let reach = Reach {
+pub(crate) fn reach(hole: Option<u64>) -> watch::Receiver<BackfillProgress> {
+    let reach = BackfillProgress {
         whole: hole.is_none(),
         from: hole.unwrap_or(0),
         bytes_missing: None,

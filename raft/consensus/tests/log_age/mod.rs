@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use tollbook_raft::{MemberChange, Replay};
+use tollbook_raft::{FlushPolicy, MemberChange};
 use tollbook_storage::Crash;
 
 use super::{Nodes, on_time};
@@ -17,9 +17,9 @@ const EXPIRED_WITHIN: Duration = Duration::from_secs(11);
 impl Nodes {
     /// Three voters that write too little for a purge by size.
     async fn quiet() -> Self {
-        let replay = Replay {
+        let replay = FlushPolicy {
             rotate_every: ROTATE_EVERY,
-            ..Replay::default()
+            ..FlushPolicy::default()
         };
         let nodes = Self {
             replay: Some(replay),

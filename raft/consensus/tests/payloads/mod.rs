@@ -12,7 +12,7 @@ use tollbook_raft::PayloadStatus;
 use tollbook_state::CommandResult;
 use tollbook_state::command::{
     CallId, Captured, Cause, Ciphertext, Command, Decision, Element, GrantId, GrantPut, Intent,
-    IntentField, SPEAKS, ServerId, ServerPut, TokenHash, Upstream,
+    IntentField, MAX_CLUSTER_VERSION, ServerId, ServerPut, TokenHash, Upstream,
 };
 use tollbook_storage::Crash;
 
@@ -63,7 +63,7 @@ impl Nodes {
         let start = Command::NodeStart {
             software: "test".into(),
             start: 1,
-            speaks: SPEAKS,
+            speaks: MAX_CLUSTER_VERSION,
         };
         let server = Command::ServerPut(ServerPut {
             actor: "test".into(),
@@ -87,7 +87,14 @@ impl Nodes {
             expires: None,
             expected: 0,
         });
-        for command in [start, Command::Version { version: SPEAKS }, server, grant] {
+        for command in [
+            start,
+            Command::Version {
+                version: MAX_CLUSTER_VERSION,
+            },
+            server,
+            grant,
+        ] {
             nodes.at(1).commit(&command).await.unwrap();
         }
         for number in 0..CALLS {

@@ -10,11 +10,11 @@ use tokio::sync::Notify;
 use tollbook_raft::{LinkError, PeerTransport, Quic, QuicSettings, Urgency};
 
 use crate::common::{
-    DONE_WITHIN, Node, Serving, Time, authority, identity, loopback, target, unreachable,
+    DONE_WITHIN, Node, TestPeerService, Time, authority, identity, loopback, target, unreachable,
 };
 
 #[tokio::test]
-async fn calls_are_answered_both_ways_and_say_who_asks() {
+async fn calls_work_in_both_directions_and_identify_the_caller() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let two = Node::new(identity(&authority, 2));
@@ -47,7 +47,7 @@ async fn a_large_message_arrives_whole() {
     let one = Node::new(identity(&authority, 1));
     let two = Node::serving(
         identity(&authority, 2),
-        Serving::calling(|_, message| async move {
+        TestPeerService::calling(|_, message| async move {
             Bytes::copy_from_slice(blake3::hash(&message).as_bytes())
         }),
     );
@@ -90,12 +90,12 @@ async fn a_message_above_the_limit_of_its_urgency_is_not_sent() {
 }
 
 #[tokio::test]
-async fn an_answer_above_the_limit_is_none_and_the_connection_stays() {
+async fn an_oversized_response_fails_the_call_but_not_the_connection() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let two = Node::serving(
         identity(&authority, 2),
-        Serving::calling(|_, _| async { Bytes::from(vec![0; (64 << 10) + 1]) }),
+        TestPeerService::calling(|_, _| async { Bytes::from(vec![0; (64 << 10) + 1]) }),
     );
     let message = Bytes::from_static(b"a");
     let call = |urgency| {
@@ -110,13 +110,13 @@ async fn an_answer_above_the_limit_is_none_and_the_connection_stays() {
 }
 
 #[tokio::test]
-async fn a_slow_answer_is_late_and_costs_no_connection() {
+async fn a_slow_response_times_out_without_closing_the_connection() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let go = Arc::new(Notify::new());
     let two = Node::serving(
         identity(&authority, 2),
-        Serving::calling({
+        TestPeerService::calling({
             let go = Arc::clone(&go);
             move |_, message| {
                 let go = Arc::clone(&go);
@@ -144,7 +144,7 @@ async fn a_slow_answer_is_late_and_costs_no_connection() {
 
 /// The peer runs on its own thread, which its calls block, so that it appears dead.
 #[tokio::test]
-async fn a_silent_peer_is_dialled_anew() {
+async fn a_silent_peer_is_dialled_again() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let two = identity(&authority, 2);
@@ -158,7 +158,7 @@ async fn a_silent_peer_is_dialled_anew() {
             .build()
             .unwrap();
         runtime.block_on(async move {
-            let serving = Serving::calling(move |_, message| {
+            let serving = TestPeerService::calling(move |_, message| {
                 let released = Arc::clone(&released);
                 async move {
                     if message == "block" {
@@ -195,7 +195,7 @@ async fn a_silent_peer_is_dialled_anew() {
 }
 
 #[tokio::test]
-async fn a_dead_peer_costs_one_attempt_for_all_who_ask() {
+async fn concurrent_calls_to_a_dead_peer_share_one_dial() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     // A socket that receives packets and never responds.
@@ -212,7 +212,7 @@ async fn a_dead_peer_costs_one_attempt_for_all_who_ask() {
 }
 
 #[tokio::test]
-async fn who_has_less_time_than_a_dial_takes_is_told_that_nothing_was_sent() {
+async fn a_timeout_during_the_dial_is_reported_as_unreachable() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let dead = std::net::UdpSocket::bind(loopback(0)).unwrap();
@@ -231,7 +231,8 @@ async fn who_has_less_time_than_a_dial_takes_is_told_that_nothing_was_sent() {
 async fn a_peer_that_moved_is_dialled_where_it_is() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
-    let says = |word: &'static str| Serving::calling(move |_, _| async move { word.into() });
+    let says =
+        |word: &'static str| TestPeerService::calling(move |_, _| async move { word.into() });
     let before = Node::serving(identity(&authority, 2), says("before"));
     let after = Node::serving(identity(&authority, 2), says("after"));
     assert_eq!(one.call(&before.target(), "a").await.unwrap(), "before");
@@ -255,13 +256,13 @@ async fn an_address_may_be_a_name() {
 }
 
 #[tokio::test]
-async fn an_end_in_order_is_told_to_peers() {
+async fn peers_are_notified_of_a_graceful_shutdown() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let began = Arc::new(Notify::new());
     let two = Node::serving(
         identity(&authority, 2),
-        Serving::calling({
+        TestPeerService::calling({
             let began = Arc::clone(&began);
             move |_, _| {
                 let began = Arc::clone(&began);
@@ -288,7 +289,7 @@ async fn an_end_in_order_is_told_to_peers() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_taken_is_an_error_and_one_that_does_not_serve_reaches_nobody() {
+async fn binding_a_used_port_fails_and_an_unstarted_transport_cannot_call() {
     let authority = authority();
     let settings = |port| QuicSettings {
         listen: loopback(port),

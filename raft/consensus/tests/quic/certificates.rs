@@ -14,8 +14,8 @@ use tollbook_raft::{
 };
 
 use crate::common::{
-    CLUSTER, DONE_WITHIN, Node, Raw, Serving, Time, authority, certificates, closed_with, copy,
-    identity, identity_of, target, unreachable,
+    CLUSTER, DONE_WITHIN, Node, RawDialer, TestPeerService, Time, authority, certificates,
+    closed_with, copy, identity, identity_of, target, unreachable,
 };
 
 #[tokio::test]
@@ -37,7 +37,7 @@ async fn another_clusters_nodes_do_not_reach_each_other() {
 }
 
 #[tokio::test]
-async fn another_node_at_the_address_is_not_taken_for_the_one_that_is_meant() {
+async fn a_different_node_at_the_address_is_rejected() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let two = Node::new(identity(&authority, 2));
@@ -52,11 +52,19 @@ async fn another_node_at_the_address_is_not_taken_for_the_one_that_is_meant() {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_is_refused_on_either_side_by_its_name() {
+async fn an_expired_certificate_is_rejected_as_expired_on_either_side() {
     let authority = authority();
     let (early, late) = (Time::new(), Time::new());
     late.forward(CERTIFICATE_LIFE + Duration::from_secs(1));
-    let node = |id, time| Node::with(identity(&authority, id), Serving::echo(), time, 0, None);
+    let node = |id, time| {
+        Node::with(
+            identity(&authority, id),
+            TestPeerService::echo(),
+            time,
+            0,
+            None,
+        )
+    };
     // The node whose clock is past the expiry rejects the other's certificate, both as the listener
     // and as the dialer.
     let (here, there) = (node(1, &early), node(2, &late));
@@ -74,7 +82,7 @@ async fn an_expired_certificate_is_refused_on_either_side_by_its_name() {
 async fn a_peer_without_a_certificate_is_told_so() {
     let authority = authority();
     let two = Node::new(identity(&authority, 2));
-    let raw = Raw::new(&authority, None, "tollbook-peer/1");
+    let raw = RawDialer::new(&authority, None, "tollbook-peer/1");
     let connection = raw.connect(&two.target()).await;
     assert_eq!(closed_with(&connection).await, 2);
     assert_eq!(two.quic.stats().accepted, 0);
@@ -113,7 +121,7 @@ async fn a_certificate_that_names_no_node_or_two_or_another_clusters_is_refused(
     let (one, three, other) = (one.as_str(), three.as_str(), other.as_str());
     let bad: [&[&str]; 4] = [&[], &[one, three], &[other], &["join.tollbook.internal"]];
     for names in bad {
-        let raw = Raw::new(
+        let raw = RawDialer::new(
             &authority,
             Some(forged(&authority, names)),
             "tollbook-peer/1",
@@ -123,7 +131,7 @@ async fn a_certificate_that_names_no_node_or_two_or_another_clusters_is_refused(
     }
     assert_eq!(two.quic.stats().accepted, 0);
     // A forged certificate with a valid name is accepted, so the names caused the rejections.
-    let raw = Raw::new(
+    let raw = RawDialer::new(
         &authority,
         Some(forged(&authority, &[one])),
         "tollbook-peer/1",
@@ -146,7 +154,7 @@ fn renewed(identity: &PeerIdentity, by: &Authority, trusted: &[&Authority]) -> P
 }
 
 #[tokio::test]
-async fn authorities_follow_one_another_without_a_restart() {
+async fn the_ca_can_be_rotated_without_a_restart() {
     let (old, young) = (authority(), authority());
     let one = Node::new(identity(&old, 1));
     let two = Node::new(identity(&old, 2));
@@ -219,7 +227,13 @@ async fn a_connection_ends_when_its_certificate_expires() {
     let authority = authority();
     let time = Time::new();
     let one = Node::new(identity(&authority, 1));
-    let two = Node::with(identity(&authority, 2), Serving::echo(), &time, 0, None);
+    let two = Node::with(
+        identity(&authority, 2),
+        TestPeerService::echo(),
+        &time,
+        0,
+        None,
+    );
     let mut channel = one
         .quic
         .open(two.target(), Urgency::Usual, DONE_WITHIN)
@@ -261,9 +275,9 @@ async fn an_identity_of_another_node_is_not_set() {
 async fn a_members_name_on_another_key_is_refused_at_both_ends() {
     let authority = authority();
     let (two, forged) = (identity(&authority, 2), identity(&authority, 2));
-    let serving = Serving::for_keys(&[two.key().public()]);
+    let serving = TestPeerService::for_keys(&[two.key().public()]);
     let one = Node::serving(identity(&authority, 1), serving);
-    let known_by = two.key().public();
+    let callback_verifier = two.key().public();
     let (two, forged) = (Node::new(two), Node::new(forged));
 
     let refused = forged.call(&one.target(), "let me").await.unwrap_err();
@@ -276,7 +290,7 @@ async fn a_members_name_on_another_key_is_refused_at_both_ends() {
     assert_eq!(two.call(&one.target(), "hello").await.unwrap(), "2:hello");
 
     let mut there = forged.target();
-    there.peer.certificate = known_by;
+    there.peer.certificate = callback_verifier;
     let reason = unreachable(one.call(&there, "secret").await.unwrap_err());
     assert!(
         reason.contains("does not have the member's key"),
@@ -284,6 +298,6 @@ async fn a_members_name_on_another_key_is_refused_at_both_ends() {
     );
     assert_eq!(forged.calls(), 0);
     let mut there = two.target();
-    there.peer.certificate = known_by;
+    there.peer.certificate = callback_verifier;
     assert_eq!(one.call(&there, "hello").await.unwrap(), "1:hello");
 }

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use tollbook_raft::{CHANNEL_MESSAGES, Channel, LinkError, PeerTransport, Urgency};
 
-use crate::common::{DONE_WITHIN, Node, Serving, authority, identity};
+use crate::common::{DONE_WITHIN, Node, TestPeerService, authority, identity};
 
 fn numbered(at: u32, bytes: usize) -> Bytes {
     let mut message = vec![0; bytes.max(4)];
@@ -56,14 +56,14 @@ async fn empty_and_large_messages_pass() {
 }
 
 #[tokio::test]
-async fn a_peer_that_stops_reading_holds_up_the_sender_and_nobody_else() {
+async fn a_peer_that_stops_reading_blocks_only_that_channels_sender() {
     const MESSAGE: usize = 64 << 10;
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let go = Arc::new(Notify::new());
     let (count, counted) = oneshot::channel();
     let count = std::sync::Mutex::new(Some(count));
-    let serving = Serving::opening({
+    let serving = TestPeerService::opening({
         let go = Arc::clone(&go);
         move |_, mut channel| {
             let go = Arc::clone(&go);
@@ -103,7 +103,7 @@ async fn a_peer_that_stops_reading_holds_up_the_sender_and_nobody_else() {
 async fn the_end_of_one_side_leaves_the_other_open() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
-    let serving = Serving::opening(|_, mut channel| async move {
+    let serving = TestPeerService::opening(|_, mut channel| async move {
         let mut count = 0_u32;
         while channel.receive.recv().await.is_some() {
             count += 1;
@@ -122,11 +122,11 @@ async fn the_end_of_one_side_leaves_the_other_open() {
 }
 
 #[tokio::test]
-async fn who_no_longer_reads_is_seen_by_who_writes() {
+async fn a_sender_notices_when_the_receiver_is_dropped() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let (gone, seen) = mpsc::channel(1);
-    let serving = Serving::opening(move |from, channel| {
+    let serving = TestPeerService::opening(move |from, channel| {
         let gone = gone.clone();
         async move {
             let Channel { send, receive } = channel;

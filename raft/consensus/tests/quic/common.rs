@@ -18,7 +18,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tollbook_audit::Micros;
 use tollbook_raft::{
     Addressee, Authority, CERTIFICATE_LIFE, CaCertificate, Channel, JoinHook, LinkError, NodeId,
-    Peer, PeerIdentity, PeerKey, PeerTransport, Quic, QuicSettings, Service, Urgency, WallClock,
+    Peer, PeerIdentity, PeerKey, PeerMessageHandler, PeerTransport, Quic, QuicSettings, Urgency,
+    WallClock,
 };
 
 /// A generous timeout for anything that should succeed.
@@ -90,7 +91,7 @@ type Answers = Box<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Bytes> + Send + S
 type Opens = Box<dyn Fn(NodeId, Channel) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// A configurable service for incoming calls and channels.
-pub(crate) struct Serving {
+pub(crate) struct TestPeerService {
     pub(crate) call: Answers,
     pub(crate) open: Opens,
     pub(crate) calls: AtomicU64,
@@ -98,7 +99,7 @@ pub(crate) struct Serving {
     pub(crate) keys: Option<Vec<[u8; 32]>>,
 }
 
-impl Serving {
+impl TestPeerService {
     /// Answers calls with the caller's ID and message, and echoes the messages of channels.
     pub(crate) fn echo() -> Self {
         Self {
@@ -148,7 +149,7 @@ impl Serving {
     }
 }
 
-impl Service for Serving {
+impl PeerMessageHandler for TestPeerService {
     fn knows(&self, _from: NodeId, key: &[u8; 32]) -> bool {
         self.keys.as_ref().is_none_or(|keys| keys.contains(key))
     }
@@ -166,7 +167,7 @@ impl Service for Serving {
 /// A node that listens.
 pub(crate) struct Node {
     pub(crate) quic: Arc<Quic>,
-    pub(crate) serving: Arc<Serving>,
+    pub(crate) serving: Arc<TestPeerService>,
     node: NodeId,
 }
 
@@ -176,16 +177,16 @@ pub(crate) fn loopback(port: u16) -> SocketAddr {
 
 impl Node {
     pub(crate) fn new(identity: PeerIdentity) -> Self {
-        Self::serving(identity, Serving::echo())
+        Self::serving(identity, TestPeerService::echo())
     }
 
-    pub(crate) fn serving(identity: PeerIdentity, serving: Serving) -> Self {
+    pub(crate) fn serving(identity: PeerIdentity, serving: TestPeerService) -> Self {
         Self::with(identity, serving, &Time::new(), 0, None)
     }
 
     pub(crate) fn with(
         identity: PeerIdentity,
-        serving: Serving,
+        serving: TestPeerService,
         time: &Time,
         port: u16,
         on_join: Option<JoinHook>,
@@ -199,7 +200,7 @@ impl Node {
             on_join,
         })
         .unwrap();
-        quic.serve(Arc::<Serving>::clone(&serving));
+        quic.serve(Arc::<TestPeerService>::clone(&serving));
         Self {
             quic,
             serving,
@@ -250,12 +251,12 @@ pub(crate) fn unreachable(error: LinkError) -> String {
 }
 
 /// A dialer that trusts `authority`, presents `shown`, and can send arbitrary bytes.
-pub(crate) struct Raw {
+pub(crate) struct RawDialer {
     pub(crate) endpoint: Endpoint,
     config: quinn::ClientConfig,
 }
 
-impl Raw {
+impl RawDialer {
     pub(crate) fn new(
         authority: &Authority,
         shown: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,

@@ -6,7 +6,7 @@ use quinn::{Connection, ReadError, VarInt};
 
 use tollbook_raft::PeerTransport;
 
-use crate::common::{Node, Raw, authority, closed_with, identity, loopback};
+use crate::common::{Node, RawDialer, authority, closed_with, identity, loopback};
 
 const TOO_LONG: u32 = 9;
 const MALFORMED: u32 = 10;
@@ -31,10 +31,10 @@ async fn said(connection: &Connection, bytes: &[u8], end: bool) -> Result<Vec<u8
 }
 
 #[tokio::test]
-async fn the_bytes_of_a_call_are_these() {
+async fn calls_and_channels_have_the_documented_encoding() {
     let authority = authority();
     let two = Node::new(identity(&authority, 2));
-    let raw = Raw::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
+    let raw = RawDialer::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
     let connection = raw.connect(&two.target()).await;
     let answer = said(&connection, b"\x01\x02\0\0\0\x05hello", true).await;
     assert_eq!(answer.unwrap(), b"\0\0\0\x071:hello");
@@ -45,10 +45,10 @@ async fn the_bytes_of_a_call_are_these() {
 }
 
 #[tokio::test]
-async fn streams_that_are_none_of_ours_end_alone() {
+async fn an_invalid_stream_does_not_affect_its_connection() {
     let authority = authority();
     let two = Node::new(identity(&authority, 2));
-    let raw = Raw::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
+    let raw = RawDialer::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
     let connection = raw.connect(&two.target()).await;
     let cases: [(&[u8], bool, u32); 12] = [
         // Invalid kinds and urgencies, a truncated preamble, and an empty stream.
@@ -77,10 +77,10 @@ async fn streams_that_are_none_of_ours_end_alone() {
 }
 
 #[tokio::test]
-async fn garbage_within_a_channel_ends_it_alone() {
+async fn garbage_in_a_channel_closes_only_that_channel() {
     let authority = authority();
     let two = Node::new(identity(&authority, 2));
-    let raw = Raw::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
+    let raw = RawDialer::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
     let connection = raw.connect(&two.target()).await;
     for (bytes, code) in [
         (&b"\x02\x02\0\0\0\x02hi\xff\xff\xff\xff"[..], TOO_LONG),
@@ -138,10 +138,10 @@ async fn garbage_datagrams_change_nothing() {
 }
 
 #[tokio::test]
-async fn strangers_at_the_door_do_not_keep_peers_out() {
+async fn unauthenticated_clients_do_not_lock_out_peers() {
     let authority = authority();
     let two = Node::new(identity(&authority, 2));
-    let raw = Raw::new(&authority, None, "tollbook-peer/1");
+    let raw = RawDialer::new(&authority, None, "tollbook-peer/1");
     let to = two.target();
     let strangers = (0..200).map(|_| async {
         match raw.connecting(&to).await {
@@ -167,10 +167,10 @@ async fn strangers_at_the_door_do_not_keep_peers_out() {
 }
 
 #[tokio::test]
-async fn of_too_many_connections_of_one_node_the_oldest_goes() {
+async fn the_oldest_connection_is_closed_when_a_peer_has_too_many() {
     let authority = authority();
     let two = Node::new(identity(&authority, 2));
-    let raw = Raw::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
+    let raw = RawDialer::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
     let mut connections = Vec::new();
     for _ in 0..5 {
         let connection = raw.connect(&two.target()).await;
@@ -186,10 +186,10 @@ async fn of_too_many_connections_of_one_node_the_oldest_goes() {
 }
 
 #[tokio::test]
-async fn who_opens_other_streams_than_a_dialer_may_gets_none() {
+async fn a_dialer_cannot_use_unidirectional_streams_or_datagrams() {
     let authority = authority();
     let two = Node::new(identity(&authority, 2));
-    let raw = Raw::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
+    let raw = RawDialer::showing(&authority, &identity(&authority, 1), "tollbook-peer/1");
     let connection = raw.connect(&two.target()).await;
     drop(connection.accept_uni().await.unwrap());
     assert_eq!(connection.max_datagram_size(), None);

@@ -10,7 +10,8 @@ use tokio::sync::{Notify, mpsc};
 use tollbook_raft::{Authority, CERTIFICATE_LIFE, Fingerprint, JoinError, JoinHook, ask_to_join};
 
 use crate::common::{
-    CLUSTER, DONE_WITHIN, Node, Raw, Serving, Time, authority, closed_with, identity, identity_of,
+    CLUSTER, DONE_WITHIN, Node, RawDialer, TestPeerService, Time, authority, closed_with, identity,
+    identity_of,
 };
 
 /// A node that answers requests to join with the request, and counts them.
@@ -24,11 +25,20 @@ fn asking(by: &Authority, time: &Time) -> (Node, Arc<AtomicU64>) {
             Box::pin(async move { [b"welcome, ", &request[..]].concat().into() })
         }
     });
-    let node = Node::with(identity(by, 7), Serving::echo(), time, 0, Some(hook));
+    let node = Node::with(
+        identity(by, 7),
+        TestPeerService::echo(),
+        time,
+        0,
+        Some(hook),
+    );
     (node, count)
 }
 
-async fn ask(node: &Node, fingerprint: Fingerprint) -> Result<tollbook_raft::Joined, JoinError> {
+async fn ask(
+    node: &Node,
+    fingerprint: Fingerprint,
+) -> Result<tollbook_raft::JoinExchange, JoinError> {
     let address = node.quic.local_address().to_string();
     let request = Bytes::from_static(b"me");
     ask_to_join(
@@ -62,7 +72,7 @@ async fn a_node_that_knows_the_fingerprint_is_answered() {
 }
 
 #[tokio::test]
-async fn nothing_is_sent_to_who_is_not_of_the_fingerprints_authority() {
+async fn no_join_request_is_sent_to_a_node_of_another_ca() {
     let (ours, theirs) = (authority(), authority());
     let (node, count) = asking(&theirs, &Time::new());
     let reason = unasked(
@@ -74,7 +84,7 @@ async fn nothing_is_sent_to_who_is_not_of_the_fingerprints_authority() {
     // Nor to a node that presents the right CA along with a certificate from another CA.
     let hook: JoinHook = Arc::new(|_, _| Box::pin(async { Bytes::new() }));
     let shows = identity_of(&theirs, 7, &[&theirs, &ours]);
-    let node = Node::with(shows, Serving::echo(), &Time::new(), 0, Some(hook));
+    let node = Node::with(shows, TestPeerService::echo(), &Time::new(), 0, Some(hook));
     let reason = unasked(
         ask(&node, ours.certificate().fingerprint())
             .await
@@ -88,7 +98,7 @@ async fn nothing_is_sent_to_who_is_not_of_the_fingerprints_authority() {
 }
 
 #[tokio::test]
-async fn nothing_is_sent_to_who_shows_an_expired_certificate() {
+async fn no_join_request_is_sent_to_a_node_with_an_expired_certificate() {
     let authority = authority();
     let time = Time::new();
     let (node, count) = asking(&authority, &time);
@@ -121,23 +131,23 @@ async fn a_node_that_takes_no_joins_says_so() {
 }
 
 #[tokio::test]
-async fn a_peer_is_none_over_the_protocol_of_joins_and_a_joiner_none_over_that_of_peers() {
+async fn the_join_and_peer_protocols_cannot_be_mixed() {
     let authority = authority();
     let (node, count) = asking(&authority, &Time::new());
     let member = identity(&authority, 1);
     // The join protocol rejects a member's certificate.
-    let raw = Raw::showing(&authority, &member, "tollbook-join/1");
+    let raw = RawDialer::showing(&authority, &member, "tollbook-join/1");
     let connection = raw.connect(&node.target()).await;
     assert_eq!(closed_with(&connection).await, 5);
     // A peer stream from a joining node is treated as a malformed join request.
-    let raw = Raw::new(&authority, None, "tollbook-join/1");
+    let raw = RawDialer::new(&authority, None, "tollbook-join/1");
     let connection = raw.connect(&node.target()).await;
     let (mut send, _receive) = connection.open_bi().await.unwrap();
     send.write_all(b"\x01\x02\0\0\0\x05hello").await.unwrap();
     send.finish().unwrap();
     assert_eq!(closed_with(&connection).await, 10);
     // A client with an unknown protocol fails the handshake.
-    let raw = Raw::showing(&authority, &member, "h3");
+    let raw = RawDialer::showing(&authority, &member, "h3");
     let refused = raw.connecting(&node.target()).await.unwrap_err();
     assert!(matches!(
         refused,
@@ -148,7 +158,7 @@ async fn a_peer_is_none_over_the_protocol_of_joins_and_a_joiner_none_over_that_o
 }
 
 #[tokio::test]
-async fn joins_at_a_time_are_few() {
+async fn concurrent_joins_are_limited() {
     let authority = authority();
     let go = Arc::new(Notify::new());
     let (began, mut begun) = mpsc::channel(16);
@@ -166,7 +176,7 @@ async fn joins_at_a_time_are_few() {
     let shows = identity(&authority, 7);
     let node = Arc::new(Node::with(
         shows,
-        Serving::echo(),
+        TestPeerService::echo(),
         &Time::new(),
         0,
         Some(hook),

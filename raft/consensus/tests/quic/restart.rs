@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use tollbook_raft::{Addressee, LinkError, PeerIdentity};
 
-use crate::common::{Node, Serving, Time, authority, copy, identity};
+use crate::common::{Node, TestPeerService, Time, authority, copy, identity};
 
 /// A node on its own runtime, which can be dropped to simulate a crash.
 struct Process {
@@ -27,7 +27,7 @@ impl Process {
                 .build()
                 .unwrap();
             runtime.block_on(async move {
-                let node = Node::with(identity, Serving::echo(), &Time::new(), port, None);
+                let node = Node::with(identity, TestPeerService::echo(), &Time::new(), port, None);
                 tell.send(node.target()).unwrap();
                 killed.await.unwrap();
                 // No peer is notified: the runtime is dropped before any of its tasks runs again.

@@ -11,13 +11,14 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use tollbook_raft::{
-    Addressee, CHANNEL_MESSAGES, Channel, LinkError, NodeId, PeerTransport, Service, Urgency,
+    Addressee, CHANNEL_MESSAGES, Channel, LinkError, NodeId, PeerMessageHandler, PeerTransport,
+    Urgency,
 };
 
 /// The network between a test's nodes.
 #[derive(Clone, Default)]
-pub(crate) struct Wires {
-    services: Arc<Mutex<BTreeMap<NodeId, Arc<dyn Service>>>>,
+pub(crate) struct InMemoryNetwork {
+    services: Arc<Mutex<BTreeMap<NodeId, Arc<dyn PeerMessageHandler>>>>,
     /// Nodes that are partitioned from all others.
     pub(crate) cut: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Nodes that are silently dead: requests to them time out.
@@ -28,17 +29,21 @@ pub(crate) struct Wires {
 
 struct Wire {
     me: NodeId,
-    wires: Wires,
+    wires: InMemoryNetwork,
 }
 
-impl Wires {
+impl InMemoryNetwork {
     /// The transport for one node.
     pub(crate) fn at(&self, me: NodeId) -> Arc<dyn PeerTransport> {
         let wires = self.clone();
         Arc::new(Wire { me, wires })
     }
 
-    fn service(&self, from: NodeId, to: &Addressee) -> Result<Arc<dyn Service>, LinkError> {
+    fn service(
+        &self,
+        from: NodeId,
+        to: &Addressee,
+    ) -> Result<Arc<dyn PeerMessageHandler>, LinkError> {
         let cut = self.cut.lock().unwrap();
         let services = self.services.lock().unwrap();
         let service = services
@@ -52,7 +57,7 @@ impl Wires {
     }
 }
 
-impl Wires {
+impl InMemoryNetwork {
     fn is_dead(&self, from: NodeId, to: NodeId) -> bool {
         let dead = self.dead.lock().unwrap();
         dead.contains(&from) || dead.contains(&to)
@@ -86,7 +91,7 @@ impl Wires {
 }
 
 impl PeerTransport for Wire {
-    fn serve(&self, service: Arc<dyn Service>) {
+    fn serve(&self, service: Arc<dyn PeerMessageHandler>) {
         self.wires.services.lock().unwrap().insert(self.me, service);
     }
 

@@ -5,14 +5,14 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use tollbook_state::command::{
-    Account, Command, Controls, ExactCall, Inspected, Micros, OpenRule, Staff, StaffRole,
-    TOOL_CONTROL, TokenHash, ToolCommand,
+    Account, AdmissionControls, Command, DeferredRule, ExactCall, InspectionSummary, Micros,
+    RoleAssignment, StaffRole, TOOL_CONTROL, TokenHash, ToolCommand,
 };
 use tollbook_state::{CommandResult, State};
 
 use super::Gateway;
 use crate::rng::Rng;
-use crate::workload::{self, LABEL, LAST_GRANT, PEOPLE, SEEN_LIMIT};
+use crate::workload::{self, APPROVER_COUNT, LABEL, LAST_GRANT, SEEN_LIMIT};
 
 impl Gateway {
     /// Uses the last grant, which is never changed, without using its quota.
@@ -23,7 +23,7 @@ impl Gateway {
                 continue;
             }
             let rule = |seen: Vec<_>, ask| {
-                [OpenRule {
+                [DeferredRule {
                     rule: 0,
                     indeterminate: false,
                     seen: seen.into(),
@@ -31,7 +31,7 @@ impl Gateway {
                 }]
                 .into()
             };
-            let mut controls = Controls::default();
+            let mut controls = AdmissionControls::default();
             let tool = match rng.below(10) {
                 0..=1 => {
                     controls.labels.push(LABEL.into());
@@ -42,7 +42,7 @@ impl Gateway {
                     "send"
                 }
                 4..=6 => {
-                    controls.open = rule(Vec::new(), Some((10, PEOPLE)));
+                    controls.open = rule(Vec::new(), Some((10, APPROVER_COUNT)));
                     controls.exact = Some(ExactCall::Sealed {
                         digest: [1; 32],
                         parts: Vec::new(),
@@ -59,7 +59,7 @@ impl Gateway {
         }
     }
 
-    async fn controlled_call(&self, tool: &str, controls: Controls, rng: &mut Rng) {
+    async fn controlled_call(&self, tool: &str, controls: AdmissionControls, rng: &mut Rng) {
         let (call, labels) = (self.numbers.call(), controls.labels.clone());
         let Some(intent) = self
             .cluster
@@ -76,10 +76,10 @@ impl Gateway {
             } else {
                 rng.between(1, SEEN_LIMIT)
             };
-            let inspected = Inspected {
+            let inspected = InspectionSummary {
                 labels,
                 text_bytes,
-                ..Inspected::default()
+                ..InspectionSummary::default()
             };
             let outcome = Command::OutcomeInspected {
                 outcome,
@@ -95,10 +95,10 @@ impl Gateway {
 
 /// An approver's next command, based on this node's state.
 fn decision(state: &State, rng: &mut Rng) -> ToolCommand {
-    let person = format!("approver-{}", rng.below(3));
-    if state.staff_member(&person).is_none() {
-        let staff = Staff {
-            person,
+    let user = format!("approver-{}", rng.below(3));
+    if state.role_assignment_of(&user).is_none() {
+        let staff = RoleAssignment {
+            user,
             role: StaffRole::Approver,
             token: TokenHash([0; 32]),
             expires: Micros(u64::MAX),
@@ -111,12 +111,12 @@ fn decision(state: &State, rng: &mut Rng) -> ToolCommand {
     }
     match state.requests().next() {
         Some(request) => ToolCommand::Decide {
-            person,
+            user,
             request: request.id.clone(),
             refusal: rng.chance(30).then(|| "no".into()),
         },
         None => ToolCommand::Review {
-            actor: person,
+            actor: user,
             account: Account::Ownerless(LAST_GRANT),
             label: LABEL.into(),
             reason: "looked".into(),

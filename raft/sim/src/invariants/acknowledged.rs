@@ -5,15 +5,15 @@
 use std::collections::BTreeMap;
 
 use tollbook_state::command::{CallId, Command, Intent, ToolCommand};
-use tollbook_state::{AdmittedCall, CommandResult, ElementResult, Sealed};
+use tollbook_state::{AdmittedCall, CommandResult, ElementResult, TreeHead};
 
-use super::{Evidence, Witness};
-use crate::book::{Book, call_text, grant_text, server_text};
-use crate::history::{Attempt, Told, is_certain};
+use super::{Evidence, InvariantMonitor};
+use crate::audit_log::{AuditLog, call_text, grant_text, server_text};
+use crate::history::{Attempt, ClientResult, is_certain};
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
     let intents: BTreeMap<&str, usize> = evidence
-        .book
+        .audit_log
         .entries
         .iter()
         .enumerate()
@@ -21,11 +21,11 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), S
         .map(|(index, entry)| (entry.text("call"), index))
         .collect();
     for attempt in &evidence.history.attempts {
-        let Some(Told { at_us: _, result }) = &attempt.told else {
+        let Some(ClientResult { at_us: _, result }) = &attempt.told else {
             continue;
         };
         let held = match result {
-            Ok(result) => told(evidence.book, attempt, result, &intents),
+            Ok(result) => told(evidence.audit_log, attempt, result, &intents),
             Err(error) if is_certain(*error) => refused(attempt, &intents),
             Err(_) => Ok(()),
         };
@@ -41,7 +41,7 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), S
 }
 
 fn told(
-    book: &Book,
+    audit_log: &AuditLog,
     attempt: &Attempt,
     result: &CommandResult,
     intents: &BTreeMap<&str, usize>,
@@ -49,11 +49,11 @@ fn told(
     match result {
         CommandResult::Admitted(calls) => calls.iter().try_for_each(|call| {
             let AdmittedCall { call, t, index, .. } = call;
-            is_intent(book, *index, *call, t.0, "allow")
+            is_intent(audit_log, *index, *call, t.0, "allow")
         }),
         CommandResult::Denied(elements) => elements.iter().try_for_each(|element| match element {
             ElementResult::Denied(denial) => {
-                is_intent(book, denial.index, denial.call, denial.t.0, "deny")
+                is_intent(audit_log, denial.index, denial.call, denial.t.0, "deny")
             }
             ElementResult::NotRun(call) => has_no_intent(*call, intents),
         }),
@@ -76,19 +76,19 @@ fn told(
             } else {
                 "node"
             };
-            match book.get(*first) {
+            match audit_log.get(*first) {
                 Some(entry) if entry.kind() == kind => Ok(()),
                 Some(_) | None => Err(format!("record {first} was told to be its {kind}")),
             }
         }
-        CommandResult::Sealed(Sealed { size, .. }) => match book.get(size - 1) {
+        CommandResult::Sealed(TreeHead { size, .. }) => match audit_log.get(size - 1) {
             Some(entry) if entry.kind() == "seal" => Ok(()),
             Some(_) | None => Err(format!("record {} was told to be a seal", size - 1)),
         },
         CommandResult::Put {
             revision,
             changed: true,
-        } => is_put(book, &attempt.command, *revision),
+        } => is_put(audit_log, &attempt.command, *revision),
         // None of these leaves an intent.
         CommandResult::Stale
         | CommandResult::Full(_)
@@ -111,9 +111,15 @@ fn told(
     }
 }
 
-fn is_intent(book: &Book, index: u64, call: CallId, t: u64, verdict: &str) -> Result<(), String> {
+fn is_intent(
+    audit_log: &AuditLog,
+    index: u64,
+    call: CallId,
+    t: u64,
+    verdict: &str,
+) -> Result<(), String> {
     let call = call_text(call);
-    match book.get(index) {
+    match audit_log.get(index) {
         Some(entry)
             if entry.kind() == "intent"
                 && entry.text("call") == call
@@ -128,12 +134,12 @@ fn is_intent(book: &Book, index: u64, call: CallId, t: u64, verdict: &str) -> Re
         )),
         None => Err(format!(
             "record {index}, the intent of call {call}, is lost: the book has {}",
-            book.entries.len()
+            audit_log.entries.len()
         )),
     }
 }
 
-fn is_put(book: &Book, command: &Command, revision: u64) -> Result<(), String> {
+fn is_put(audit_log: &AuditLog, command: &Command, revision: u64) -> Result<(), String> {
     let (action, target) = if let Command::GrantPut(put) = command {
         ("grant_put", grant_text(put.grant))
     } else if let Command::GrantRevoke { grant, .. } = command {
@@ -149,7 +155,7 @@ fn is_put(book: &Book, command: &Command, revision: u64) -> Result<(), String> {
     } else {
         return Ok(());
     };
-    let found = book.entries.iter().any(|entry| {
+    let found = audit_log.entries.iter().any(|entry| {
         entry.text("action") == action
             && entry.text("target") == target
             && entry.number("revision") == revision

@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Evidence, Witness};
-use crate::workload::PEOPLE;
+use super::{Evidence, InvariantMonitor};
+use crate::workload::APPROVER_COUNT;
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
     let mut approvers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let (mut closed, mut used_by) = (BTreeSet::new(), BTreeMap::new());
-    for (index, entry) in evidence.book.entries.iter().enumerate() {
+    for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         let request = entry.text("request");
-        let people = approvers.entry(request).or_default();
+        let users = approvers.entry(request).or_default();
         match entry.text("decision") {
-            "approve" => people.extend([entry.text("person")]),
+            "approve" => users.extend([entry.text("person")]),
             "refuse" => closed.extend([request]),
             _ => {}
         }
@@ -26,7 +26,7 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), S
         }
         if entry.is_admission()
             && entry.text("tool") == "refund"
-            && (people.len() < usize::from(PEOPLE) || !closed.insert(request))
+            && (users.len() < usize::from(APPROVER_COUNT) || !closed.insert(request))
         {
             return Err(format!(
                 "record {index} passes by `{request}`, which is used up, refused or not approved"

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{Evidence, Witness};
-use crate::book::{Entry, call_text};
+use super::{Evidence, InvariantMonitor};
+use crate::audit_log::{Entry, call_text};
 
 /// The state of one call, according to the records read so far.
 #[derive(Debug, PartialEq, Eq)]
-enum Life {
+enum CallLifecycle {
     Denied,
     Open,
     /// Closed with an unknown outcome.
@@ -17,10 +17,10 @@ enum Life {
     Ended,
 }
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
-    let mut calls: BTreeMap<&str, Life> = BTreeMap::new();
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
+    let mut calls: BTreeMap<&str, CallLifecycle> = BTreeMap::new();
     let mut counters: BTreeMap<&str, u64> = BTreeMap::new();
-    for (index, entry) in evidence.book.entries.iter().enumerate() {
+    for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         if entry.value.get("gs").is_some() {
             let last = counters.entry(entry.text("grant")).or_default();
             if entry.number("gs") != *last + 1 {
@@ -33,22 +33,22 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), S
     for call in evidence.history.sent.keys() {
         let text = call_text(*call);
         match calls.get(text.as_str()) {
-            Some(Life::Open | Life::Unknown | Life::Ended) => {}
-            Some(Life::Denied) => return Err(format!("call {text} was denied, and sent")),
+            Some(CallLifecycle::Open | CallLifecycle::Unknown | CallLifecycle::Ended) => {}
+            Some(CallLifecycle::Denied) => return Err(format!("call {text} was denied, and sent")),
             None => return Err(format!("call {text} was sent, and has no intent")),
         }
     }
     Ok(())
 }
 
-fn live<'a>(calls: &mut BTreeMap<&'a str, Life>, entry: &'a Entry) -> Result<(), String> {
+fn live<'a>(calls: &mut BTreeMap<&'a str, CallLifecycle>, entry: &'a Entry) -> Result<(), String> {
     let call = entry.text("call");
     match entry.kind() {
         "intent" => {
             let life = if entry.is_admission() {
-                Life::Open
+                CallLifecycle::Open
             } else {
-                Life::Denied
+                CallLifecycle::Denied
             };
             match calls.insert(call, life) {
                 None => Ok(()),
@@ -58,10 +58,14 @@ fn live<'a>(calls: &mut BTreeMap<&'a str, Life>, entry: &'a Entry) -> Result<(),
         "outcome" => {
             let late = entry.value.get("late").is_some();
             let unknown = entry.text("status") == "unknown";
-            let next = if unknown { Life::Unknown } else { Life::Ended };
+            let next = if unknown {
+                CallLifecycle::Unknown
+            } else {
+                CallLifecycle::Ended
+            };
             match calls.insert(call, next) {
-                Some(Life::Open) if !late => Ok(()),
-                Some(Life::Unknown) if late && !unknown => Ok(()),
+                Some(CallLifecycle::Open) if !late => Ok(()),
+                Some(CallLifecycle::Unknown) if late && !unknown => Ok(()),
                 before => Err(format!("an outcome of call {call}, which is {before:?}")),
             }
         }

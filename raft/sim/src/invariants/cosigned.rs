@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tollbook_audit::next_frame;
-use tollbook_state::Sealed;
+use tollbook_state::TreeHead;
 use tollbook_storage::Disk;
 
-use super::{Evidence, Witness};
+use super::{Evidence, InvariantMonitor};
 
 /// The root offered for signing at each size, and the first node to offer it.
 #[derive(Debug, Default)]
@@ -26,10 +26,10 @@ impl Roots {
     pub(super) fn offered(
         &mut self,
         node: u64,
-        sealed: &Sealed,
+        sealed: &TreeHead,
         disk: &Disk,
     ) -> Result<(), String> {
-        let Sealed { size, root, .. } = sealed;
+        let TreeHead { size, root, .. } = sealed;
         // A node does not reread its whole audit log before signing. Later corruption of durable
         // data is found by verification instead.
         if !self.rotten.contains(&node) {
@@ -79,8 +79,8 @@ fn is_durable(size: u64, disk: &Disk) -> Result<(), String> {
     }
 }
 
-pub(super) fn check(evidence: &Evidence<'_>, witness: &Witness) -> Result<(), String> {
-    let roots = evidence.book.roots();
+pub(super) fn check(evidence: &Evidence<'_>, witness: &InvariantMonitor) -> Result<(), String> {
+    let roots = evidence.audit_log.roots();
     for (size, (node, root)) in &witness.seen.lock().roots.by_size {
         if roots.get(size) != Some(root) {
             return Err(format!(

@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 use tollbook_audit::note::VerifierKey;
-use tollbook_audit::report::{BookVerdict, Report};
+use tollbook_audit::report::{Report, VerificationResult};
 use tollbook_audit::trust::{Trust, single_signer_text};
-use tollbook_audit::verify::{Depth, NoteFile, Stop, Verifier};
+use tollbook_audit::verify::{Depth, NoteFile, Verifier, VerifyFailure};
 
-use crate::book::{Book, grant_text};
+use crate::audit_log::{AuditLog, grant_text};
 use crate::workload::{LAST_GRANT, LAST_QUOTA};
 
 /// The results of the calls made after the last fault.
@@ -23,9 +23,9 @@ pub(crate) struct Healing {
 
 impl Healing {
     /// Checks that the quota was used up and not exceeded.
-    pub(crate) fn check(self, book: &Book) -> Result<(), String> {
+    pub(crate) fn check(self, audit_log: &AuditLog) -> Result<(), String> {
         let last = grant_text(LAST_GRANT);
-        let admitted = book
+        let admitted = audit_log
             .entries
             .iter()
             .filter(|entry| entry.is_admission() && entry.text("grant") == last)
@@ -52,7 +52,7 @@ pub(crate) fn verify(
         .map_err(|error| format!("the trust file: {error}"))?;
     let report = report(&trust, segments, notes);
     match (report.verdict, report.finding) {
-        (BookVerdict::Valid | BookVerdict::Exceptions, _) => Ok(()),
+        (VerificationResult::Valid | VerificationResult::Exceptions, _) => Ok(()),
         (verdict, Some(finding)) => Err(format!("{}: {finding}", verdict.name())),
         (verdict, None) => Err(format!("{} with {} notes", verdict.name(), notes.len())),
     }
@@ -82,10 +82,10 @@ fn report(
     }
 }
 
-fn feed<N: Iterator<Item = Result<NoteFile, Stop>>>(
+fn feed<N: Iterator<Item = Result<NoteFile, VerifyFailure>>>(
     verifier: &mut Verifier<'_, N>,
     segments: &BTreeMap<u64, Vec<u8>>,
-) -> Result<(), Stop> {
+) -> Result<(), VerifyFailure> {
     let last = segments.last_key_value().map(|(first, _)| *first);
     for (first, bytes) in segments {
         verifier.begin_segment(&format!("{first}.tbs"), *first)?;

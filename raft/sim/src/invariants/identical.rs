@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use tollbook_audit::frame::{Frame, next_frame};
 
-use super::{Evidence, Witness};
+use super::{Evidence, InvariantMonitor};
 
 /// The frame hashes of each applied entry, from the first node that applied it.
 #[derive(Debug, Default)]
@@ -28,14 +28,16 @@ impl Frames {
     }
 }
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
-    let mut books = evidence.segments.iter();
-    let Some((first, book)) = books.next() else {
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
+    let mut audit_logs = evidence.segments.iter();
+    let Some((first, audit_log)) = audit_logs.next() else {
         return Err("no book is left".into());
     };
-    for (other, theirs) in books {
+    for (other, theirs) in audit_logs {
         for (name, bytes) in theirs {
-            let Some(ours) = book.get(name) else { continue };
+            let Some(ours) = audit_log.get(name) else {
+                continue;
+            };
             let (ours, bytes) = (whole(ours), whole(bytes));
             let length = ours.len().min(bytes.len());
             if ours.get(..length) != bytes.get(..length) {

@@ -21,10 +21,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use tollbook_audit::frame::Frame;
-use tollbook_state::Sealed;
+use tollbook_state::TreeHead;
 use tollbook_storage::Disk;
 
-use crate::book::Book;
+use crate::audit_log::AuditLog;
 use crate::history;
 
 pub(crate) use self::heal::{Healing, verify};
@@ -47,7 +47,7 @@ impl fmt::Display for Violation {
 
 /// Checks invariants while the simulation runs. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Witness {
+pub(crate) struct InvariantMonitor {
     seen: Arc<Mutex<Seen>>,
 }
 
@@ -58,7 +58,7 @@ struct Seen {
     violations: Vec<Violation>,
 }
 
-impl Witness {
+impl InvariantMonitor {
     /// Records the frames that a node produced for an entry.
     pub(crate) fn applied(&self, node: u64, index: u64, frames: &[Frame]) {
         let mut seen = self.seen.lock();
@@ -68,7 +68,7 @@ impl Witness {
     }
 
     /// Records that a node offers a seal for signing, and checks it against the node's disk.
-    pub(crate) fn offered(&self, node: u64, sealed: &Sealed, disk: &Disk) {
+    pub(crate) fn offered(&self, node: u64, sealed: &TreeHead, disk: &Disk) {
         let mut seen = self.seen.lock();
         if let Err(what) = seen.roots.offered(node, sealed, disk) {
             seen.violate("cosigned", what);
@@ -112,13 +112,13 @@ pub(crate) struct Evidence<'a> {
     /// The payload files of each member whose log was not corrupted.
     pub(crate) payloads: &'a BTreeMap<u64, BTreeMap<u64, Vec<u8>>>,
     /// One member's audit log.
-    pub(crate) book: &'a Book,
+    pub(crate) audit_log: &'a AuditLog,
 }
 
 /// An invariant's name and its end-of-run check.
 type Check = (
     &'static str,
-    fn(&Evidence<'_>, &Witness) -> Result<(), String>,
+    fn(&Evidence<'_>, &InvariantMonitor) -> Result<(), String>,
 );
 
 /// The end-of-run checks. Other invariants are checked continuously, or by [`Healing`].
@@ -137,7 +137,7 @@ const CHECKS: [Check; 11] = [
 ];
 
 /// Runs the end-of-run checks, and returns the first violation.
-pub(crate) fn check(evidence: &Evidence<'_>, witness: &Witness) -> Result<(), Violation> {
+pub(crate) fn check(evidence: &Evidence<'_>, witness: &InvariantMonitor) -> Result<(), Violation> {
     for (invariant, check) in CHECKS {
         check(evidence, witness).map_err(|what| Violation { invariant, what })?;
     }

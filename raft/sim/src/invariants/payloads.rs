@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use tollbook_audit::payload::{PayloadRef, reference_in};
 
-use super::{Evidence, Witness};
-use crate::book::call_text;
+use super::{Evidence, InvariantMonitor};
+use crate::audit_log::call_text;
 use crate::capture::ciphertext;
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
     let mut arguments: BTreeMap<&str, PayloadRef> = BTreeMap::new();
-    for (index, entry) in evidence.book.entries.iter().enumerate() {
+    for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         let Some(payload) = reference_in(&entry.bytes) else {
             continue;
         };

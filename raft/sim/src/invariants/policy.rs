@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use tollbook_audit::hex;
 use tollbook_state::command::{Command, PartCommand};
 
-use super::{Evidence, Witness};
-use crate::book::{Entry, call_text, grant_text};
+use super::{Evidence, InvariantMonitor};
+use crate::audit_log::{Entry, call_text, grant_text};
 use crate::workload::whole_grant;
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
     let decided = decided(evidence);
     let named = named(evidence);
     let mut revisions: BTreeMap<(&str, &str), u64> = BTreeMap::new();
-    for (index, entry) in evidence.book.entries.iter().enumerate() {
+    for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         if let Some(object) = object(entry) {
             revisions.insert((object, entry.text("target")), entry.number("revision"));
         }
@@ -24,18 +24,18 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), S
         }
         let wrong = |what: &str| Err(format!("record {index} was decided under another {what}"));
         let (grant, server) = (entry.text("grant"), entry.text("server"));
-        let in_force = |object, target| revisions.get(&(object, target)).copied();
-        if in_force("grant", grant) != Some(entry.number("grant_revision")) {
+        let active = |object, target| revisions.get(&(object, target)).copied();
+        if active("grant", grant) != Some(entry.number("grant_revision")) {
             return wrong("revision of its grant");
         }
-        if in_force("server", server) != Some(entry.number("server_revision")) {
+        if active("server", server) != Some(entry.number("server_revision")) {
             return wrong("revision of its server");
         }
         let policy = entry.value.get("policy");
         let part = |name| policy.and_then(|policy| policy.get(name));
         let name = part("name").and_then(|name| name.as_str());
         let revision = part("revision").and_then(serde_json::Value::as_u64);
-        if name.is_some_and(|name| in_force("policy", name) != revision) {
+        if name.is_some_and(|name| active("policy", name) != revision) {
             return wrong("revision of its policy");
         }
         let digest = part("digest").and_then(|digest| digest.as_str());
@@ -91,7 +91,7 @@ fn named(evidence: &Evidence<'_>) -> BTreeMap<(String, u64), Vec<Option<String>>
             named.insert((grant_text(part.id), 1), vec![part.policy.clone()]);
         }
     }
-    for entry in &evidence.book.entries {
+    for entry in &evidence.audit_log.entries {
         // A part's revision changes only along with its grant, so it keeps its policy too.
         let is_part = object(entry) == Some("grant")
             && whole_grant(entry.text("target")) != entry.text("target");

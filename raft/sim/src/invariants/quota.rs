@@ -9,8 +9,8 @@ use serde_json::Value;
 use tollbook_state::command::{Charge, Decision, LimitRow, Micros, Scope, Window};
 use tollbook_state::windows;
 
-use super::{Evidence, Witness};
-use crate::book::{Entry, call_text};
+use super::{Evidence, InvariantMonitor};
+use crate::audit_log::{Entry, call_text};
 use crate::workload::{limits_of, whole_grant};
 
 /// Counter name, window, scope with its subject, and window start.
@@ -25,10 +25,10 @@ struct Tally {
     held: BTreeMap<String, Held>,
 }
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
     let asked = asked(evidence);
     let mut tally = Tally::default();
-    for (index, entry) in evidence.book.entries.iter().enumerate() {
+    for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         let result = match entry.kind() {
             "intent" if entry.is_admission() => match asked.get(entry.text("call")) {
                 Some(asked) => tally.reserve(entry, asked),

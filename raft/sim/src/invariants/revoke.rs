@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantId};
 
-use super::{Evidence, Witness};
-use crate::book::grant_text;
+use super::{Evidence, InvariantMonitor};
+use crate::audit_log::grant_text;
 use crate::workload::whole_grant;
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
-    in_the_book(evidence)?;
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
+    in_the_audit_log(evidence)?;
     as_clients_saw_it(evidence)
 }
 
 /// No call is admitted after the record that revokes its grant.
-fn in_the_book(evidence: &Evidence<'_>) -> Result<(), String> {
+fn in_the_audit_log(evidence: &Evidence<'_>) -> Result<(), String> {
     let mut revoked = BTreeSet::new();
-    for (index, entry) in evidence.book.entries.iter().enumerate() {
+    for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         if entry.text("action") == "grant_revoke" {
             revoked.insert(entry.text("target"));
         }

@@ -1,14 +1,14 @@
 //! No call is evaluated against a label counter below the bytes already delivered to its owner.
 
-use super::{Evidence, Witness};
+use super::{Evidence, InvariantMonitor};
 use crate::workload::SEEN_LIMIT;
 
 /// Deliveries within this period always count.
 const DAY_US: u64 = 86_400_000_000;
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
     let mut delivered: Vec<(u64, u64)> = Vec::new();
-    for (index, entry) in evidence.book.entries.iter().enumerate() {
+    for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         let now = entry.number("t");
         delivered.extend(
             entry

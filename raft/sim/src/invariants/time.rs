@@ -2,11 +2,11 @@
 //! its leader's time, but at least a microsecond more than the previous entry. Its frames and
 //! records carry that time.
 
-use super::{Evidence, Witness};
+use super::{Evidence, InvariantMonitor};
 
-pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
     let mut before = (0, 0, 0);
-    for (index, entry) in evidence.book.entries.iter().enumerate() {
+    for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         let (wall, t, log_index) = (entry.wall_us, entry.number("t"), entry.log_index);
         if wall < before.0 || t < before.1 {
             return Err(format!(

@@ -4,13 +4,14 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{JudgedElement, Parties, Ruling, cause_ruling, judge, row};
-use crate::applying::within;
+use super::{DenialDetails, EvaluatedElement, GrantAndPolicy, cause_ruling, evaluate, row};
+use crate::apply_helpers::within;
 use crate::command::{
-    Cause, Controls, Decision, Element, ExactCall, GrantId, Label, Micros, OpenRule, ServerId,
+    AdmissionControls, Cause, Decision, DeferredRule, Element, ExactCall, GrantId, Label, Micros,
+    ServerId,
 };
 use crate::effects::{CommandResult, DenialHint, Rejection};
-use crate::quota::Tally;
+use crate::quota::PendingCharges;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
 use crate::rows::{Grant, Policy, VaultRow};
 use crate::vault::sealed_by;
@@ -23,7 +24,7 @@ const MESSAGES_MAX: usize = 8;
 enum Clearance {
     /// The call proceeds to the quota check. Has the ID of its approval request, if it needed one.
     Cleared(Option<String>),
-    Stopped(Box<Ruling>),
+    Stopped(Box<DenialDetails>),
 }
 
 impl State {
@@ -33,15 +34,15 @@ impl State {
     pub fn matching_rules<'r>(
         &self,
         grant: &GrantId,
-        open: &'r [OpenRule],
-        earlier: &[Controls],
-    ) -> Vec<&'r OpenRule> {
+        open: &'r [DeferredRule],
+        earlier: &[AdmissionControls],
+    ) -> Vec<&'r DeferredRule> {
         let Some(grant) = self.grant(grant).filter(|_| !open.is_empty()) else {
             return Vec::new();
         };
         let account = self.account_of(grant);
         let has_seen = |(label, least): &(Label, u64)| {
-            let sum = self.seen_under(&account, label);
+            let sum = self.label_total(&account, label);
             let pending = earlier.iter().filter(|of| of.labels.contains(label));
             pending.fold(sum, |sum, _| sum.saturating_add(1)) >= *least
         };
@@ -51,13 +52,13 @@ impl State {
     }
 
     /// Runs the admission checks on each call. `controls` has one entry per call, or is empty.
-    pub(super) fn judge_all(
+    pub(super) fn evaluate_all(
         &self,
-        parties: Parties<'_>,
-        tally: &mut Tally<'_>,
+        parties: GrantAndPolicy<'_>,
+        tally: &mut PendingCharges<'_>,
         elements: &[Element],
-        controls: &[Controls],
-    ) -> Result<Vec<JudgedElement>, CommandResult> {
+        controls: &[AdmissionControls],
+    ) -> Result<Vec<EvaluatedElement>, CommandResult> {
         if !controls.is_empty() && controls.len() != elements.len() {
             return Err(Rejection::Decision.into());
         }
@@ -67,7 +68,7 @@ impl State {
                 return Err(CommandResult::Stale);
             }
             let Some((own, earlier)) = controls.get(..=at).and_then(<[_]>::split_last) else {
-                all.push(judge(parties.policy, tally, element)?);
+                all.push(evaluate(parties.policy, tally, element)?);
                 continue;
             };
             within(
@@ -83,10 +84,10 @@ impl State {
                 own.exact.as_ref()
             };
             all.push(match self.clear(parties, element, &matching, exact)? {
-                Clearance::Stopped(ruling) => JudgedElement::Deny(*ruling),
-                Clearance::Cleared(request) => match judge(parties.policy, tally, element)? {
-                    JudgedElement::Allow(held, _) => JudgedElement::Allow(held, request),
-                    JudgedElement::Deny(ruling) => JudgedElement::Deny(Ruling {
+                Clearance::Stopped(ruling) => EvaluatedElement::Deny(*ruling),
+                Clearance::Cleared(request) => match evaluate(parties.policy, tally, element)? {
+                    EvaluatedElement::Allow(held, _) => EvaluatedElement::Allow(held, request),
+                    EvaluatedElement::Deny(ruling) => EvaluatedElement::Deny(DenialDetails {
                         message: own.message.clone().or(ruling.message),
                         ..ruling
                     }),
@@ -113,12 +114,12 @@ impl State {
 
     fn clear(
         &self,
-        parties: Parties<'_>,
+        parties: GrantAndPolicy<'_>,
         element: &Element,
-        matching: &[&OpenRule],
+        matching: &[&DeferredRule],
         exact: Option<&ExactCall>,
     ) -> Result<Clearance, CommandResult> {
-        let asks = |rule: &OpenRule| rule.ask.is_some() && !rule.indeterminate;
+        let asks = |rule: &DeferredRule| rule.ask.is_some() && !rule.indeterminate;
         let Some(first) = matching.iter().min_by_key(|rule| asks(rule)) else {
             return Ok(Clearance::Cleared(None));
         };
@@ -193,11 +194,11 @@ impl State {
         grant: &Grant,
         policy: &Policy,
         element: &Element,
-        asking: &[&OpenRule],
+        asking: &[&DeferredRule],
         digest: [u8; 32],
     ) -> ApprovalRequest {
         let asks = asking.iter().filter_map(|rule| rule.ask);
-        let (seconds, people) = asks.fold((u32::MAX, 1), |all, one| {
+        let (seconds, approver_count) = asks.fold((u32::MAX, 1), |all, one| {
             (all.0.min(one.0), all.1.max(one.1))
         });
         let time = u64::from(seconds).saturating_mul(1_000_000);
@@ -210,7 +211,7 @@ impl State {
             policy: policy.digest,
             definition: element.tool_definition,
             rules: asking.iter().map(|rule| rule.rule).collect(),
-            people,
+            approver_count,
             asked: self.now(),
             until: Micros(self.now().0.saturating_add(time)),
             approvers: Vec::new(),

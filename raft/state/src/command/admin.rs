@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ServerId, Staff, TokenHash};
+use super::{RoleAssignment, ServerId, TokenHash};
 
 /// The hashes of the accepted definitions of each tool.
 pub type ToolHashes = BTreeMap<String, BTreeSet<[u8; 32]>>;
@@ -47,7 +47,7 @@ pub enum AdminCommand {
     /// Approves a call or a change, with a reason.
     Approve {
         /// The approver.
-        person: String,
+        user: String,
         /// The request's ID.
         request: String,
         /// For the audit log.
@@ -66,7 +66,7 @@ pub enum AdminCommand {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScopedRole {
     /// The user and their role.
-    pub staff: Staff,
+    pub staff: RoleAssignment,
     /// The names of the only servers whose calls an approver decides on; empty for no limit.
     pub servers: Vec<String>,
 }

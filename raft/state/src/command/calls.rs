@@ -31,7 +31,7 @@ pub struct Intent {
 pub struct IntentFrom {
     pub intent: Intent,
     /// At most `limits::CLEAR` for each of its calls; there may be none.
-    pub clear: Vec<Clear>,
+    pub clear: Vec<PlaintextArgument>,
     /// The address that the client's connection came from.
     pub from: Option<String>,
     /// The handle from `OutcomeAsks`, if the call resumes one whose server asked for more input.
@@ -44,8 +44,8 @@ impl From<Intent> for IntentFrom {
     }
 }
 
-impl From<(Intent, Vec<Clear>)> for IntentFrom {
-    fn from((intent, clear): (Intent, Vec<Clear>)) -> Self {
+impl From<(Intent, Vec<PlaintextArgument>)> for IntentFrom {
+    fn from((intent, clear): (Intent, Vec<PlaintextArgument>)) -> Self {
         Self {
             intent,
             clear,
@@ -81,7 +81,7 @@ pub struct Element {
 
 /// An argument whose value is recorded as plaintext.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Clear {
+pub struct PlaintextArgument {
     pub call: CallId,
     pub path: String,
     /// The value as JSON, as the policy evaluated it.
@@ -202,7 +202,7 @@ pub struct List {
 
 /// Counts of the requests that were rejected in one second.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Refused {
+pub struct RejectionCounts {
     /// (grant, reason, count).
     pub grants: Vec<(GrantId, String, u64)>,
     /// Unauthenticated requests: (source, reason, grant if the token named one, count).

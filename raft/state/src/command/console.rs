@@ -17,7 +17,7 @@ pub enum ConsoleCommand {
     /// Approves a pending change, which applies it, or rejects it.
     Decide {
         /// The approver.
-        person: String,
+        user: String,
         /// The ID of the pending change.
         request: String,
         /// The reason for a rejection; `None` approves.
@@ -26,7 +26,7 @@ pub enum ConsoleCommand {
     /// Changes the two-person setting without approval.
     Force {
         actor: String,
-        setting: SecondPerson,
+        setting: TwoPersonMode,
         /// The reason for using break-glass; `None` in a restore.
         reason: Option<String>,
     },
@@ -40,7 +40,7 @@ impl ConsoleCommand {
     /// See [`super::Command::version`].
     pub(super) fn version(&self) -> u16 {
         let of_ticket = |ticket: &Ticket| match ticket.holder {
-            TicketHolder::Person(_) | TicketHolder::Grant(_) => CONSOLE,
+            TicketHolder::User(_) | TicketHolder::Grant(_) => CONSOLE,
             TicketHolder::Role(..) => CHANGE_SETS,
         };
         match self {
@@ -58,7 +58,7 @@ impl ConsoleCommand {
 /// Which changes need two-person approval, from the weakest setting to the strongest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum SecondPerson {
+pub enum TwoPersonMode {
     /// No changes.
     #[default]
     Never,
@@ -70,7 +70,7 @@ pub enum SecondPerson {
     Everything,
 }
 
-impl SecondPerson {
+impl TwoPersonMode {
     pub const ALL: [Self; 4] = [Self::Never, Self::Loosens, Self::Always, Self::Everything];
 
     /// The lowest cluster version that supports this setting.
@@ -100,7 +100,7 @@ pub enum ProposedChange {
     /// A policy's next revision.
     Policy(PolicyPut),
     /// An author, and a new two-person setting.
-    Setting(String, SecondPerson),
+    Setting(String, TwoPersonMode),
     /// Any other changes of the state.
     Set(ChangeSet),
     /// An author, and something that a node does outside the state, such as showing the recovery
@@ -168,7 +168,7 @@ pub struct Ticket {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TicketHolder {
     /// A user whom the identity provider has authenticated.
-    Person(String),
+    User(String),
     /// Anyone who has the link for this grant.
     Grant(GrantId),
     /// A user who has run `tollbook login`. It lasts no longer than their role has this token.

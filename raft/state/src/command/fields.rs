@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CallId, Captured, Command, Controls, EVIDENCE, Handle, Inspected, IntentFrom, LASTING, OAUTH,
-    Outcome, PAYLOADS, SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, TOOL_CONTROL,
-    VAULT,
+    AdmissionControls, CallId, Captured, Command, EVIDENCE, GARBAGE_COLLECTION, Handle,
+    InspectionSummary, IntentFrom, OAUTH, Outcome, PAYLOADS, SENDERS, SHADOWS, SenderEvidence,
+    ShadowRuling, SignedIn, TOOL_CONTROL, VAULT,
 };
 
 /// An optional field of [`Command::IntentWith`]. Append variants, never reorder.
@@ -19,7 +19,7 @@ pub enum IntentField {
     /// The sign-in whose token the calls came with.
     SignedIn(SignedIn),
     /// The controls of each element.
-    Controls(Vec<Controls>),
+    Controls(Vec<AdmissionControls>),
     /// The arguments of one call. At most one for each.
     Payload(CallId, Captured),
     /// The decision of the shadow policy on one call. At most one for each.
@@ -38,7 +38,7 @@ pub enum OutcomeField {
     /// The name and version of each credential that was sent.
     Credentials(Vec<(String, u64)>),
     /// The result of response filtering and labelling.
-    Inspected(Inspected),
+    Inspected(InspectionSummary),
     /// The captured response.
     Payload(Captured),
 }
@@ -62,7 +62,7 @@ impl OutcomeField {
     #[must_use]
     pub const fn version(&self) -> u16 {
         match self {
-            Self::Cause(_) | Self::Asks(_) => LASTING,
+            Self::Cause(_) | Self::Asks(_) => GARBAGE_COLLECTION,
             Self::Credentials(_) => VAULT,
             Self::Inspected(_) => TOOL_CONTROL,
             Self::Payload(_) => PAYLOADS,
@@ -75,7 +75,7 @@ impl OutcomeField {
 pub(crate) struct IntentParts {
     pub(crate) asked: IntentFrom,
     pub(crate) under: Option<SignedIn>,
-    pub(crate) controls: Vec<Controls>,
+    pub(crate) controls: Vec<AdmissionControls>,
     pub(crate) payloads: Vec<(CallId, Captured)>,
     pub(crate) shadows: Vec<ShadowRuling>,
     pub(crate) sender: Option<Box<SenderEvidence>>,
@@ -110,7 +110,7 @@ pub(crate) struct OutcomeParts {
     pub(crate) cause: Option<String>,
     pub(crate) asks: Option<Handle>,
     pub(crate) credentials: Vec<(String, u64)>,
-    pub(crate) inspected: Option<Inspected>,
+    pub(crate) inspected: Option<InspectionSummary>,
     pub(crate) payload: Option<Captured>,
 }
 
@@ -147,7 +147,7 @@ impl Command {
         match under {
             _ if !controls.is_empty() => Self::IntentControlled(asked, under, controls),
             Some(under) => Self::IntentSignedIn(asked, under),
-            None if version >= LASTING => Self::IntentFrom(asked),
+            None if version >= GARBAGE_COLLECTION => Self::IntentFrom(asked),
             None if version >= EVIDENCE && !asked.clear.is_empty() => Self::IntentClear {
                 intent: asked.intent,
                 clear: asked.clear,
@@ -184,8 +184,10 @@ impl Command {
                 asks,
                 credentials,
             },
-            (None, Some(asks), _) if version >= LASTING => Self::OutcomeAsks { outcome, asks },
-            (None, None, Some(cause)) if version >= LASTING => {
+            (None, Some(asks), _) if version >= GARBAGE_COLLECTION => {
+                Self::OutcomeAsks { outcome, asks }
+            }
+            (None, None, Some(cause)) if version >= GARBAGE_COLLECTION => {
                 Self::OutcomeCause { outcome, cause }
             }
             (None, ..) => Self::Outcome(outcome),

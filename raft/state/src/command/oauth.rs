@@ -35,7 +35,7 @@ pub struct Subject {
 
 /// A user who has signed in with SSO, or who was removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Person {
+pub struct SsoUser {
     /// The name that grants and credentials have as their owner.
     pub owner: String,
     /// The account that the first sign-in bound the name to.
@@ -91,7 +91,7 @@ pub struct TokenPair {
 
 /// The policy, tokens and expiry that a sign-in gets at its start and at each refresh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Terms {
+pub struct SignInTerms {
     /// The policy that the SSO rules assign to the user.
     pub policy: String,
     pub tokens: TokenPair,
@@ -139,7 +139,7 @@ pub struct CredentialVersion {
 
 /// A user whom the identity provider has authenticated in the browser.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PersonPut {
+pub struct SsoUserPut {
     pub subject: Subject,
     pub groups: Vec<String>,
     /// The identity provider's tokens. Their `owner` is the user's name.
@@ -158,9 +158,9 @@ pub enum OAuthCommand {
         text: String,
     },
     /// Stores a user who has signed in.
-    PersonPut(PersonPut),
+    SsoUserPut(SsoUserPut),
     /// Restores a user from the cluster whose audit log this one continues.
-    PersonRestore(Person),
+    SsoUserRestore(SsoUser),
     /// Lets a user sign in again after their removal, or after the revocation of their grant.
     OwnerAllow { actor: String, owner: String },
     /// Stores an authorization code for a known user.
@@ -172,14 +172,14 @@ pub enum OAuthCommand {
         proof: TokenHash,
         /// The ID for the grant, if the user has none yet.
         grant: GrantId,
-        terms: Terms,
+        terms: SignInTerms,
     },
     /// Gives a sign-in new tokens.
     Refresh {
         id: SignInId,
         /// Hash of the refresh token, which must be the newest.
         presented: TokenHash,
-        terms: Terms,
+        terms: SignInTerms,
     },
     /// Ends a sign-in.
     End {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use tollbook_audit::record::RecordedSender;
 
-use super::{GrantId, Micros, SignInId, Terms, TokenHash};
+use super::{GrantId, Micros, SignInId, SignInTerms, TokenHash};
 
 const SIGNING_PREFIX: &str = "signing:";
 
@@ -34,7 +34,7 @@ pub enum SenderCommand {
         /// The ID of the grant, if there is none yet.
         grant: GrantId,
         /// The policy and the tokens.
-        terms: Terms,
+        terms: SignInTerms,
     },
     /// Uses up a proof of possession. The result is `Conflict` if it is used or has expired.
     UseProof(UsedProof),

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::{ENDPOINTS, LASTING, PROGRAMS, SENDERS, SERVER_OPTIONS, ServerId};
+use super::{ENDPOINTS, GARBAGE_COLLECTION, SENDERS, SERVER_OPTIONS, STDIO_SERVERS, ServerId};
 
 /// Creates or updates a server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub enum Upstream {
         headers: Vec<(String, String)>,
     },
     /// A stdio server, which each node runs as a child process.
-    Program {
+    Stdio {
         /// The executable and its arguments. No shell interprets them.
         command: Vec<String>,
         /// (environment variable, reference); never a secret itself.
@@ -92,9 +92,9 @@ impl Upstream {
     pub fn version(&self) -> u16 {
         match self {
             Self::Http { .. } => 1,
-            Self::Program { .. } => PROGRAMS,
+            Self::Stdio { .. } => STDIO_SERVERS,
             Self::Endpoint { .. } => ENDPOINTS,
-            Self::Passing { .. } => LASTING,
+            Self::Passing { .. } => GARBAGE_COLLECTION,
             Self::Extended { .. }
                 if self.signs_requests() || self.client_certificate().is_some() =>
             {
@@ -112,7 +112,7 @@ impl Upstream {
             | Self::Extended { headers, .. }
             | Self::Http { headers, .. }
             | Self::Passing { headers, .. } => headers,
-            Self::Program { .. } => &[],
+            Self::Stdio { .. } => &[],
         }
     }
 
@@ -123,7 +123,7 @@ impl Upstream {
             Self::Endpoint { transport, .. }
             | Self::Extended { transport, .. }
             | Self::Passing { transport, .. } => *transport,
-            Self::Http { .. } | Self::Program { .. } => Transport::Streamable,
+            Self::Http { .. } | Self::Stdio { .. } => Transport::Streamable,
         }
     }
 
@@ -134,7 +134,7 @@ impl Upstream {
             Self::Endpoint { networks, .. }
             | Self::Extended { networks, .. }
             | Self::Passing { networks, .. } => networks,
-            Self::Http { .. } | Self::Program { .. } => &[],
+            Self::Http { .. } | Self::Stdio { .. } => &[],
         }
     }
 
@@ -179,7 +179,7 @@ impl Upstream {
             | Self::Extended { url, .. }
             | Self::Http { url, .. }
             | Self::Passing { url, .. } => Some(url),
-            Self::Program { .. } => None,
+            Self::Stdio { .. } => None,
         }
     }
 
@@ -188,7 +188,7 @@ impl Upstream {
     pub fn passed(&self) -> &[String] {
         match self {
             Self::Extended { passed, .. } | Self::Passing { passed, .. } => passed,
-            Self::Endpoint { .. } | Self::Http { .. } | Self::Program { .. } => &[],
+            Self::Endpoint { .. } | Self::Http { .. } | Self::Stdio { .. } => &[],
         }
     }
 }

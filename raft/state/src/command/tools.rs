@@ -38,16 +38,16 @@ pub enum ToolCommand {
     RolePut {
         actor: String,
         /// The new role assignment.
-        staff: Staff,
+        staff: RoleAssignment,
         /// The user's current token; `None` for a user without a role.
         replaces: Option<TokenHash>,
     },
     /// Removes a user's role.
-    RoleRemove { actor: String, person: String },
+    RoleRemove { actor: String, user: String },
     /// Approves or rejects one call.
     Decide {
         /// The approver.
-        person: String,
+        user: String,
         /// The request's id.
         request: String,
         /// The reason for a rejection; `None` approves.
@@ -79,7 +79,7 @@ pub enum ToolCommand {
     /// Like a `Decide` that rejects, with a message for the agent.
     Reject {
         /// The approver.
-        person: String,
+        user: String,
         /// The request's id.
         request: String,
         /// For the audit log.
@@ -323,9 +323,9 @@ impl StaffRole {
 
 /// The assignment of a role to a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Staff {
+pub struct RoleAssignment {
     /// The user's name, which is also their name as a grant's owner.
-    pub person: String,
+    pub user: String,
     pub role: StaffRole,
     /// The hash of the user's admin token.
     pub token: TokenHash,
@@ -344,11 +344,11 @@ pub type Labels = SmallVec<[Label; 2]>;
 /// The data labels and deferred rules of one call, which admission needs in addition to its
 /// [`Element`](super::Element).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Controls {
+pub struct AdmissionControls {
     /// The data labels of the call's response.
     pub labels: Labels,
     /// The rules that the arguments alone do not decide, in policy order.
-    pub open: SmallVec<[OpenRule; 1]>,
+    pub open: SmallVec<[DeferredRule; 1]>,
     /// The call as approvers would see it; `None` if the proposer expects that no rule requires
     /// approval.
     pub exact: Option<ExactCall>,
@@ -359,7 +359,7 @@ pub struct Controls {
 /// A rule that is decided at admission. It denies the call, or requires approval, if the user's
 /// label counters have reached its thresholds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OpenRule {
+pub struct DeferredRule {
     /// Row of the policy's rules.
     pub rule: u32,
     /// The rule could not be evaluated on these arguments.
@@ -390,13 +390,13 @@ pub enum ExactCall {
 
 /// The result of applying a policy's `results` and `labels` to a call's response and notifications.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inspected {
+pub struct InspectionSummary {
     /// The data labels that the call was admitted with.
     pub labels: Labels,
     /// The number of bytes of text that the client receives.
     pub text_bytes: u64,
     /// The strongest filtering that was applied.
-    pub removal: Option<Removal>,
+    pub removal: Option<FilteringExtent>,
     /// Each rule that matched, with its number of matches.
     pub finds: Vec<(String, u64)>,
     /// A commitment to the response that the client receives, if it differs from the server's.
@@ -405,7 +405,7 @@ pub struct Inspected {
 
 /// How much of a response was filtered out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Removal {
+pub enum FilteringExtent {
     /// Part of the response or of its notifications.
     Redacted,
     /// The whole response.

@@ -5,12 +5,12 @@ use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::applying::{Applying, DONE, applied, within};
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit_log::{BatchProposer, Entry};
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
-    ANNOTATIONS, AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, PartCommand, PlanOrigin,
-    ProposedChange, ToolCommand, VaultCommand,
+    ANNOTATIONS, Account, AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, OAuthCommand,
+    PartCommand, PlanOrigin, ProposedChange, ToolCommand, USER_IDS, VaultCommand,
 };
 use crate::effects::{CommandResult, Rejection};
 use crate::users::may_be_same_user;
@@ -44,6 +44,15 @@ impl ChangeSet {
         };
         self.commands().is_ok_and(|all| all.iter().any(is_theirs))
     }
+
+    /// Whether the set changes this user in another way, and selects them by name.
+    pub(super) fn selects(&self, user: &str) -> bool {
+        let is_theirs = |one: &Command| {
+            one.selected_user()
+                .is_some_and(|name| may_be_same_user(name, user))
+        };
+        self.commands().is_ok_and(|all| all.iter().any(is_theirs))
+    }
 }
 
 impl State {
@@ -62,13 +71,13 @@ impl State {
             let expires = one.expires.map(|time| time.0);
             encode(&("grant", one.id, &one.owner, &one.policy, expires))
         });
-        let roles = self.staff().filter(|one| !self.is_sso_role(&one.person));
+        let roles = self.staff().filter(|one| !self.is_sso_role(&one.user));
         let roles = roles.map(|one| {
-            let servers = self.role_servers(&one.person);
-            encode(&("role", &one.person, one.role, one.expires.0, servers))
+            let servers = self.role_servers(&one.user);
+            encode(&("role", &one.user, one.role, one.expires.0, servers))
         });
         let rules = self.sign_in_rules().map(|rules| rules.revision);
-        let settings = encode(&(rules, self.second_person(), self.capture()));
+        let settings = encode(&(rules, self.two_person(), self.capture()));
         let destinations = self.destinations();
         let destinations = destinations.map(|one| encode(&("destination", one.revision)));
         let retention = self.retention_us().map(|us| encode(&("retention", us)));
@@ -82,7 +91,10 @@ impl State {
             .grants_after("")
             .filter_map(|one| Some((one.id, self.binding(&one.id)?)));
         let bindings = bound.map(|binding| encode(&("binding", binding)));
+        let shadows = self.shadows().filter(|_| self.version() >= USER_IDS);
+        let shadows = shadows.map(|one| encode(&("shadow", &one.name, one.digest)));
         let all = all
+            .chain(shadows)
             .chain(destinations)
             .chain(retention)
             .chain(parts)
@@ -118,7 +130,7 @@ impl State {
         entry: &mut Entry,
         set: &ChangeSet,
         waited_us: u64,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let commands = self.checked_commands(set)?;
         let objects = commands
             .iter()
@@ -147,7 +159,7 @@ impl State {
         Ok(DONE)
     }
 
-    fn apply_step(&mut self, entry: &mut Entry, command: Command) -> Applying {
+    fn apply_step(&mut self, entry: &mut Entry, command: Command) -> CommandStepResult {
         if let Command::Console(inner) = &command
             && let ConsoleCommand::Propose(_, change, _) = &**inner
         {
@@ -171,11 +183,41 @@ impl Command {
         } else if let Self::Tools(inner) = self
             && let ToolCommand::RolePut { staff, .. } = &**inner
         {
-            Some(&staff.person)
+            Some(&staff.user)
         } else if let Self::Admin(inner) = self
             && let AdminCommand::RoleAssign { role, .. } = &**inner
         {
-            Some(&role.staff.person)
+            Some(&role.staff.user)
+        } else {
+            None
+        }
+    }
+
+    fn selected_user(&self) -> Option<&str> {
+        if let Self::Tools(inner) = self
+            && let ToolCommand::RoleRemove { user, .. }
+            | ToolCommand::Review {
+                account: Account::Owner(user),
+                ..
+            } = &**inner
+        {
+            Some(user)
+        } else if let Self::Admin(inner) = self
+            && let AdminCommand::UserRename { from, .. } = &**inner
+        {
+            Some(from)
+        } else if let Self::OAuth(inner) = self
+            && let OAuthCommand::OwnerAllow { owner, .. } = &**inner
+        {
+            Some(owner)
+        } else if let Self::Vault(
+            VaultCommand::OwnerRemove { owner, .. }
+            | VaultCommand::CredentialRemove {
+                owner: Some(owner), ..
+            },
+        ) = self
+        {
+            Some(owner)
         } else {
             None
         }

@@ -7,16 +7,17 @@ use alloc::vec::Vec;
 use sha2::{Digest as _, Sha256};
 
 use super::ConsoleTables;
-use crate::applying::{Applying, ApproverRuling, DONE, applied, within};
+use crate::apply_helpers::{ApproverRuling, CommandStepResult, DONE, applied, within};
 use crate::audit_log::Entry;
 use crate::codec::encode;
 use crate::command::{
-    ChangeKind, Micros, Permission, PolicyPut, ProposedChange, SecondPerson, Staff,
+    ChangeKind, ChangeSet, Micros, Permission, PolicyPut, ProposedChange, RoleAssignment,
+    TwoPersonMode, USER_IDS,
 };
-use crate::effects::{Bound, CommandResult, NotDecided};
+use crate::effects::{ApprovalFailure, Bound, CommandResult};
 use crate::grants::AdminChange;
 use crate::rows::Row;
-use crate::rows::console::{BrokenGlass, ChangeRequest, ConsoleRow};
+use crate::rows::console::{BreakGlassUse, ChangeRequest, ConsoleRow};
 use crate::rows::tools::ApprovalStatus;
 use crate::users::may_be_same_user;
 use crate::{State, describe, limits, policies};
@@ -32,16 +33,16 @@ impl ConsoleTables {
 impl State {
     /// Which changes need two-person approval.
     #[must_use]
-    pub fn second_person(&self) -> SecondPerson {
+    pub fn two_person(&self) -> TwoPersonMode {
         self.console
             .control
             .as_ref()
-            .map_or(SecondPerson::Never, |control| control.setting)
+            .map_or(TwoPersonMode::Never, |control| control.setting)
     }
 
     /// The most recent use of break-glass.
     #[must_use]
-    pub fn broken_glass(&self) -> Option<&BrokenGlass> {
+    pub fn last_break_glass(&self) -> Option<&BreakGlassUse> {
         self.console.control.as_ref()?.broken.as_ref()
     }
 
@@ -51,45 +52,45 @@ impl State {
     }
 
     /// The users who may approve changes. An approver who is limited to some servers may not.
-    pub fn approvers(&self) -> impl Iterator<Item = &Staff> {
+    pub fn approvers(&self) -> impl Iterator<Item = &RoleAssignment> {
         self.staff().filter(|staff| {
             staff.role.may(Permission::Approve)
                 && self.now() < staff.expires
-                && self.role_servers(&staff.person).is_empty()
+                && self.role_servers(&staff.user).is_empty()
         })
     }
 
-    fn is_approver(&self, person: &str) -> bool {
+    fn is_approver(&self, user: &str) -> bool {
         let mut all = self.approvers();
-        all.any(|staff| may_be_same_user(&staff.person, person))
+        all.any(|staff| may_be_same_user(&staff.user, user))
     }
 
     /// Whether a change of this kind to this policy would need approval.
     #[must_use]
-    pub fn needs_second_person(&self, policy: &str, kind: ChangeKind) -> bool {
-        match (kind, self.second_person()) {
+    pub fn needs_two_person_approval(&self, policy: &str, kind: ChangeKind) -> bool {
+        match (kind, self.two_person()) {
             (ChangeKind::Proposal, _)
-            | (_, SecondPerson::Always | SecondPerson::Everything)
-            | (ChangeKind::Change, SecondPerson::Loosens) => true,
-            (_, SecondPerson::Never) => false,
-            (ChangeKind::Tightening(than), SecondPerson::Loosens) => self
+            | (_, TwoPersonMode::Always | TwoPersonMode::Everything)
+            | (ChangeKind::Change, TwoPersonMode::Loosens) => true,
+            (_, TwoPersonMode::Never) => false,
+            (ChangeKind::Tightening(than), TwoPersonMode::Loosens) => self
                 .policy(policy)
                 .is_none_or(|policy| policy.digest != than),
         }
     }
 
-    pub(super) fn is_in_force(&self, put: &PolicyPut) -> bool {
+    pub(super) fn is_active(&self, put: &PolicyPut) -> bool {
         self.policy(&put.name)
             .is_some_and(|policy| policy.digest == put.digest)
     }
 
     /// Rejects removing one of the last two approvers while two-person approval is enabled.
-    pub(crate) fn check_dispensable(&self, person: &str) -> Result<(), CommandResult> {
-        let is_needed = self.second_person() != SecondPerson::Never
+    pub(crate) fn check_approver_removable(&self, user: &str) -> Result<(), CommandResult> {
+        let is_needed = self.two_person() != TwoPersonMode::Never
             && self.approvers().count() <= 2
-            && self.is_approver(person);
+            && self.is_approver(user);
         if is_needed {
-            Err(CommandResult::NotDecided(NotDecided::TooFew))
+            Err(CommandResult::NotDecided(ApprovalFailure::TooFew))
         } else {
             Ok(())
         }
@@ -100,10 +101,10 @@ impl State {
         &self,
         change: &ProposedChange,
     ) -> Result<(), CommandResult> {
-        if matches!(change, ProposedChange::Setting(_, setting) if *setting > self.second_person())
+        if matches!(change, ProposedChange::Setting(_, setting) if *setting > self.two_person())
             && self.approvers().count() < 2
         {
-            return Err(CommandResult::NotDecided(NotDecided::TooFew));
+            return Err(CommandResult::NotDecided(ApprovalFailure::TooFew));
         }
         Ok(())
     }
@@ -115,7 +116,7 @@ impl State {
         id: String,
         change: ProposedChange,
         kind: ChangeKind,
-    ) -> Applying {
+    ) -> CommandStepResult {
         match &change {
             ProposedChange::Policy(put) => policies::check(put)?,
             ProposedChange::Setting(..) => self.check_enough_approvers(&change)?,
@@ -160,7 +161,7 @@ impl State {
             matches!(change, ProposedChange::Action(..))
                 && one.status == ApprovalStatus::Approved
                 && one.change == *change
-                && one.approvers().all(|person| self.is_approver(person))
+                && one.approvers().all(|user| self.is_approver(user))
         });
         let Some(id) = approved.map(|one| one.id.clone()) else {
             return false;
@@ -201,10 +202,10 @@ impl State {
     pub(crate) fn decide_change(
         &mut self,
         entry: &mut Entry,
-        person: &str,
+        user: &str,
         id: &str,
         ruling: ApproverRuling<'_>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within(
             "reason",
             ruling.reason().map_or(0, str::len),
@@ -212,16 +213,16 @@ impl State {
         )?;
         let request = self.console.changes.get(id);
         let mut request = request.ok_or(CommandResult::NotFound)?.clone();
-        self.may_decide_change(person, &request, ruling)
+        self.may_decide_change(user, &request, ruling)
             .map_err(CommandResult::NotDecided)?;
         let first = self.next_index(entry);
         let action = if ruling.approves() {
-            self.approve_change(entry, person, &mut request)?
+            self.approve_change(entry, user, &mut request)?
         } else {
             request.status = ApprovalStatus::Refused;
             "change_refuse"
         };
-        self.change_record(entry, (person, action), &request, Some(ruling));
+        self.change_record(entry, (user, action), &request, Some(ruling));
         request.drop_decided_commands();
         entry.touch(Row::Console(self.console.insert_change(request)));
         Ok(self.recorded_since(entry, first))
@@ -229,24 +230,24 @@ impl State {
 
     fn may_decide_change(
         &self,
-        person: &str,
+        user: &str,
         request: &ChangeRequest,
         ruling: ApproverRuling<'_>,
-    ) -> Result<(), NotDecided> {
-        let is_person = |name: &str| self.may_be_named(person, name);
-        if !self.is_approver(person) {
-            let is_limited = !self.role_servers(person).is_empty();
+    ) -> Result<(), ApprovalFailure> {
+        let is_user = |name: &str| self.may_be_named(user, name);
+        if !self.is_approver(user) {
+            let is_limited = !self.role_servers(user).is_empty();
             Err(if is_limited {
-                NotDecided::Limited
+                ApprovalFailure::Limited
             } else {
-                NotDecided::NoRole
+                ApprovalFailure::NoRole
             })
         } else if request.status != ApprovalStatus::Waiting {
-            Err(NotDecided::Outdated)
-        } else if ruling.approves() && is_person(request.change.actor()) {
-            Err(NotDecided::Author)
-        } else if ruling.approves() && request.approvers().any(is_person) {
-            Err(NotDecided::Twice)
+            Err(ApprovalFailure::Outdated)
+        } else if ruling.approves() && is_user(request.change.actor()) {
+            Err(ApprovalFailure::Author)
+        } else if ruling.approves() && request.approvers().any(is_user) {
+            Err(ApprovalFailure::Twice)
         } else {
             Ok(())
         }
@@ -257,11 +258,11 @@ impl State {
     fn approve_change(
         &mut self,
         entry: &mut Entry,
-        person: &str,
+        user: &str,
         request: &mut ChangeRequest,
     ) -> Result<&'static str, CommandResult> {
         let earlier = request.approvers().filter(|one| self.is_approver(one));
-        let approvers: Vec<&str> = earlier.chain([person]).collect();
+        let approvers: Vec<&str> = earlier.chain([user]).collect();
         let is_last = approvers.len() >= self.approvals_needed(request.change.actor()).into();
         request.approver = Some(approvers.join("\n"));
         if !is_last {
@@ -272,7 +273,7 @@ impl State {
         if matches!(request.change, ProposedChange::Set(_)) && made.as_ref().is_err_and(is_outdated)
         {
             self.void_changes_where(entry, |one| one.id == request.id);
-            return Err(CommandResult::NotDecided(NotDecided::Outdated));
+            return Err(CommandResult::NotDecided(ApprovalFailure::Outdated));
         }
         made?;
         if matches!(request.change, ProposedChange::Action(..)) {
@@ -286,13 +287,13 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        setting: SecondPerson,
+        setting: TwoPersonMode,
         reason: Option<String>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         if let Some(reason) = reason {
             within("reason", reason.len(), limits::REASON_BYTES)?;
             self.admin_event(entry, actor, "break_glass", &reason);
-            self.console.control.get_or_insert_default().broken = Some(BrokenGlass {
+            self.console.control.get_or_insert_default().broken = Some(BreakGlassUse {
                 time: entry.t,
                 reason,
             });
@@ -307,13 +308,13 @@ impl State {
         entry: &mut Entry,
         change: ProposedChange,
         waited_us: u64,
-    ) -> Applying {
+    ) -> CommandStepResult {
         match change {
             ProposedChange::Set(set) => self.apply_set(entry, &set, waited_us),
             ProposedChange::Action(..) => Ok(DONE),
             ProposedChange::Policy(put) => applied(self.policy_put(entry, put)),
             ProposedChange::Setting(actor, setting) => {
-                let changed = setting != self.second_person();
+                let changed = setting != self.two_person();
                 if changed {
                     let old = self.two_person_fields();
                     self.console.control.get_or_insert_default().setting = setting;
@@ -387,12 +388,16 @@ impl State {
         });
     }
 
-    /// Voids the pending changes that this user has proposed or approved, or would benefit from.
+    /// Voids the pending changes that this user has proposed or approved, and those that name the
+    /// user: they would apply to the name's next holder.
     pub(crate) fn void_changes_of(&mut self, entry: &mut Entry, user: &str) {
+        // Members of an earlier version keep the changes that only select the user.
+        let has_ids = self.version() >= USER_IDS;
+        let names_user = |set: &ChangeSet| set.benefits(user) || (has_ids && set.selects(user));
         self.void_changes_where(entry, |one| {
             let mut involved = one.approvers().chain([one.change.actor()]);
             involved.any(|name| may_be_same_user(name, user))
-                || matches!(&one.change, ProposedChange::Set(set) if set.benefits(user))
+                || matches!(&one.change, ProposedChange::Set(set) if names_user(set))
         });
     }
 

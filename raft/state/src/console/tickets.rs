@@ -1,7 +1,7 @@
 //! One-time codes and the sessions of the "My access" page. Only their hashes are stored.
 
 use super::ConsoleTables;
-use crate::applying::{Applying, DONE};
+use crate::apply_helpers::{CommandStepResult, DONE};
 use crate::audit_log::Entry;
 use crate::command::{Ticket, TicketHolder, TokenHash};
 use crate::effects::{Bound, CommandResult};
@@ -25,7 +25,7 @@ impl State {
         self.console.tickets.get(&hash.0)
     }
 
-    pub(super) fn ticket_put(&mut self, entry: &mut Entry, ticket: Ticket) -> Applying {
+    pub(super) fn ticket_put(&mut self, entry: &mut Entry, ticket: Ticket) -> CommandStepResult {
         if self.ticket(&ticket.hash).is_some() {
             return Err(CommandResult::Conflict { revision: 0 });
         }
@@ -41,7 +41,7 @@ impl State {
         entry: &mut Entry,
         hash: &TokenHash,
         next: Option<Ticket>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let open = self
             .ticket(hash)
             .filter(|ticket| !ticket.is_used && entry.t < ticket.until);
@@ -59,7 +59,7 @@ impl State {
     /// Ends the sessions and codes that were issued to the SSO user of this name.
     pub(crate) fn remove_tickets_of(&mut self, entry: &mut Entry, name: &str) {
         let theirs = self.console.tickets.extract_if(.., |_, ticket| {
-            matches!(&ticket.holder, TicketHolder::Person(user) if UserKey::matches(user, name))
+            matches!(&ticket.holder, TicketHolder::User(user) if UserKey::matches(user, name))
         });
         for (hash, ticket) in theirs {
             self.console.tickets_by_end.remove(&(ticket.until, hash));

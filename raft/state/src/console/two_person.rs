@@ -13,8 +13,8 @@ use serde::de::IgnoredAny;
 use crate::State;
 use crate::command::{
     AdminCommand, ChangeKind, Command, ConsoleCommand, CredentialPut, ExportCommand, GrantId,
-    OAuthCommand, PartCommand, ProposedChange, SecondPerson, SenderCommand, TicketHolder,
-    ToolCommand, USER_IDS, UserCommand, VaultCommand, generation_of, signing_start,
+    OAuthCommand, PartCommand, ProposedChange, SenderCommand, TicketHolder, ToolCommand,
+    TwoPersonMode, USER_IDS, UserCommand, VaultCommand, generation_of, signing_start,
 };
 use crate::rows::Grant;
 use crate::text;
@@ -39,7 +39,7 @@ impl State {
     /// The actor name for actions with the `admin.token` that has this ID.
     #[must_use]
     pub fn token_actor(&self, id: &str) -> String {
-        let is_marked = self.second_person() == SecondPerson::Everything;
+        let is_marked = self.two_person() == TwoPersonMode::Everything;
         format!("{}{id}", if is_marked { TOKEN_ACTOR } else { "" })
     }
 
@@ -65,9 +65,9 @@ impl State {
             return self.change_waits(change, *kind);
         }
         if let Command::PolicyPut(put) = command {
-            return self.second_person() != SecondPerson::Never && !self.is_in_force(put);
+            return self.two_person() != TwoPersonMode::Never && !self.is_active(put);
         }
-        self.second_person() == SecondPerson::Everything
+        self.two_person() == TwoPersonMode::Everything
             && !command.is_routine()
             && !self.only_restricts(command)
             && !self.is_self_service(command)
@@ -77,7 +77,7 @@ impl State {
     pub(crate) fn lacks_approval(&self, command: &Command) -> bool {
         let is_proposal = matches!(command, Command::Console(inner)
             if matches!(**inner, ConsoleCommand::Propose(..)));
-        self.second_person() != SecondPerson::Never && !is_proposal && self.needs_approval(command)
+        self.two_person() != TwoPersonMode::Never && !is_proposal && self.needs_approval(command)
     }
 
     pub(super) fn change_waits(&self, change: &ProposedChange, kind: ChangeKind) -> bool {
@@ -85,13 +85,15 @@ impl State {
             ProposedChange::Policy(put) => {
                 let revision = self.policy(&put.name).map_or(0, |policy| policy.revision);
                 let is_conflict = put.expected.is_some_and(|expected| expected != revision);
-                !self.is_in_force(put) && !is_conflict && self.needs_second_person(&put.name, kind)
+                !self.is_active(put)
+                    && !is_conflict
+                    && self.needs_two_person_approval(&put.name, kind)
             }
-            ProposedChange::Setting(_, setting) => *setting < self.second_person(),
+            ProposedChange::Setting(_, setting) => *setting < self.two_person(),
             ProposedChange::Set(set) => set.commands().map_or(true, |commands| {
                 commands.iter().any(|one| self.needs_approval(one))
             }),
-            ProposedChange::Action(..) => self.second_person() == SecondPerson::Everything,
+            ProposedChange::Action(..) => self.two_person() == TwoPersonMode::Everything,
         }
     }
 
@@ -99,8 +101,8 @@ impl State {
     /// `admin.token` and an author without a role do not count towards the two users.
     #[must_use]
     pub fn approvals_needed(&self, author: &str) -> u8 {
-        let is_person = self.staff_member(author).is_some() && !author.starts_with(TOKEN_ACTOR);
-        if is_person || self.second_person() != SecondPerson::Everything {
+        let is_user = self.role_assignment_of(author).is_some() && !author.starts_with(TOKEN_ACTOR);
+        if is_user || self.two_person() != TwoPersonMode::Everything {
             1
         } else {
             2
@@ -112,8 +114,8 @@ impl State {
         use VaultCommand::{CredentialRemove, OwnerRemove};
         if let Command::Tools(inner) = command {
             // Without an assigned role, a user gets the one that the SSO rules give.
-            matches!(&**inner, ToolCommand::RoleRemove { person, .. }
-                if !self.has_role_rules() || self.is_sso_role(person))
+            matches!(&**inner, ToolCommand::RoleRemove { user, .. }
+                if !self.has_role_rules() || self.is_sso_role(user))
         } else if let Command::OAuth(inner) = command {
             matches!(**inner, OAuthCommand::ConnectorRemove { .. })
         } else if let Command::Parts(inner) = command {
@@ -142,9 +144,8 @@ impl State {
         } else if let Command::Tools(inner) = command
             && let ToolCommand::RolePut { actor, staff, .. } = &**inner
         {
-            self.staff_member(actor).is_some_and(|old| {
-                (&old.person, old.role) == (&staff.person, staff.role)
-                    && staff.expires <= old.expires
+            self.role_assignment_of(actor).is_some_and(|old| {
+                (&old.user, old.role) == (&staff.user, staff.role) && staff.expires <= old.expires
             })
         } else {
             false
@@ -245,7 +246,7 @@ fn is_routine_in_vault(command: &VaultCommand) -> bool {
 const fn is_routine_in_oauth(command: &OAuthCommand) -> bool {
     matches!(
         command,
-        OAuthCommand::PersonPut(_)
+        OAuthCommand::SsoUserPut(_)
             | OAuthCommand::CodePut(_)
             | OAuthCommand::Redeem { .. }
             | OAuthCommand::Refresh { .. }
@@ -275,7 +276,7 @@ const fn is_routine_in_console(command: &ConsoleCommand) -> bool {
     match command {
         ConsoleCommand::Decide { .. } | ConsoleCommand::TicketUse(..) => true,
         ConsoleCommand::Force { reason, .. } => reason.is_some(),
-        ConsoleCommand::TicketPut(ticket) => matches!(ticket.holder, TicketHolder::Person(_)),
+        ConsoleCommand::TicketPut(ticket) => matches!(ticket.holder, TicketHolder::User(_)),
         ConsoleCommand::Propose(..) => false,
     }
 }

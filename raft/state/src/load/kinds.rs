@@ -27,7 +27,7 @@ pub enum RowKind {
     /// A user's ID and names.
     User,
     /// A user who has signed in.
-    Person,
+    SsoUser,
     Grant,
     /// The key of a grant's day.
     DayKey,
@@ -101,7 +101,7 @@ const fn kind(row: &Row) -> RowKind {
         Row::Counter(_) => RowKind::Counter,
         Row::OAuth(OAuthRow::Connector(_)) => RowKind::Connector,
         Row::OAuth(OAuthRow::Rules) => RowKind::SignInRules,
-        Row::OAuth(OAuthRow::Person(_)) => RowKind::Person,
+        Row::OAuth(OAuthRow::SsoUser(_)) => RowKind::SsoUser,
         Row::Tools(ToolRow::Sums(_)) => RowKind::Sums,
         Row::Tools(ToolRow::Staff(_) | ToolRow::RoleTerms(_)) => RowKind::Role,
         Row::Console(ConsoleRow::Control) => RowKind::ChangeControl,

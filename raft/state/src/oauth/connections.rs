@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Applying, DONE, GATE_ACTOR, OAuthTables, applied, within};
+use super::{CommandStepResult, DONE, GATEWAY_ACTOR, OAuthTables, applied, within};
 use crate::audit_log::Entry;
 use crate::command::{
     Connector, CredentialId, CredentialPut, CredentialVersion, Micros, ServerId, SignInEnd,
@@ -57,7 +57,7 @@ impl State {
         actor: &str,
         connector: Connector,
         credentials: Vec<CredentialPut>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("url", connector.url.len(), limits::URL_BYTES)?;
         within(
             "settings",
@@ -146,21 +146,25 @@ impl State {
         server: ServerId,
         connector: [u8; 16],
         tokens: CredentialPut,
-    ) -> Applying {
+    ) -> CommandStepResult {
         if self
             .connector(&server)
             .is_none_or(|now| now.id != connector)
         {
             return Err(CommandResult::NotFound);
         }
-        let person = tokens.owner.as_ref().and_then(|owner| self.person(owner));
-        self.check_unbarred(person.ok_or(CommandResult::NotFound)?, &server)?;
+        let sso_user = tokens.owner.as_ref().and_then(|owner| self.sso_user(owner));
+        self.check_unbarred(sso_user.ok_or(CommandResult::NotFound)?, &server)?;
         self.void_requests_at(entry, server, tokens.owner.as_deref());
         Ok(self.credential_put(entry, tokens))
     }
 
     /// The result's revision is the lease's number.
-    pub(super) fn lease_put(&mut self, entry: &mut Entry, of: CredentialVersion) -> Applying {
+    pub(super) fn lease_put(
+        &mut self,
+        entry: &mut Entry,
+        of: CredentialVersion,
+    ) -> CommandStepResult {
         self.credential_at(of).ok_or(CommandResult::NotFound)?;
         let old = self.lease(&of.id);
         let revision = old.map_or(0, |old| old.number);
@@ -191,11 +195,11 @@ impl State {
         entry: &mut Entry,
         tokens: CredentialPut,
         groups: Option<Vec<String>>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let owner = tokens.owner.clone();
         let stored = applied(self.credential_put(entry, tokens))?;
         if let Some((owner, groups)) = owner.zip(groups) {
-            self.person_confirm(entry, &owner, groups);
+            self.sso_user_confirm(entry, &owner, groups);
         }
         Ok(stored)
     }
@@ -206,7 +210,7 @@ impl State {
         of: CredentialVersion,
         number: u64,
         unanswered: bool,
-    ) -> Applying {
+    ) -> CommandStepResult {
         // A node that reports late must not end the lease of the next one.
         let lease = self.credential_at(of).and_then(|_| self.lease(&of.id));
         let lease = lease.filter(|lease| lease.number == number && !lease.failed);
@@ -231,17 +235,21 @@ impl State {
 
     /// Removes tokens that their issuer no longer accepts. If they are the identity provider's, all
     /// sign-ins of the user end too.
-    pub(super) fn signed_out(&mut self, entry: &mut Entry, of: CredentialVersion) -> Applying {
+    pub(super) fn signed_out(
+        &mut self,
+        entry: &mut Entry,
+        of: CredentialVersion,
+    ) -> CommandStepResult {
         let Credential { name, owner, .. } = self
             .credential_at(of)
             .ok_or(CommandResult::NotFound)?
             .clone();
-        let person = owner.as_ref().and_then(|owner| self.person(owner));
-        if let Some(person) = person.filter(|_| name == PROVIDER_TOKENS) {
-            for grant in person.grants.clone().into_values() {
-                self.end_sign_ins(entry, GATE_ACTOR, grant, SignInEnd::Closed);
+        let sso_user = owner.as_ref().and_then(|owner| self.sso_user(owner));
+        if let Some(sso_user) = sso_user.filter(|_| name == PROVIDER_TOKENS) {
+            for grant in sso_user.grants.clone().into_values() {
+                self.end_sign_ins(entry, GATEWAY_ACTOR, grant, SignInEnd::Closed);
             }
         }
-        Ok(self.credential_remove(entry, GATE_ACTOR, &name, owner.as_deref()))
+        Ok(self.credential_remove(entry, GATEWAY_ACTOR, &name, owner.as_deref()))
     }
 }

@@ -4,11 +4,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Applying, DONE, GATE_ACTOR, OAuthTables, applied, within};
+use super::{CommandStepResult, DONE, GATEWAY_ACTOR, OAuthTables, applied, within};
 use crate::audit_log::Entry;
 use crate::command::{
-    AuthorizationCode, GrantId, GrantPut, Micros, Person, ServerId, SignInEnd, SignInId, SignedIn,
-    Terms, TokenHash,
+    AuthorizationCode, GrantId, GrantPut, Micros, ServerId, SignInEnd, SignInId, SignInTerms,
+    SignedIn, SsoUser, TokenHash,
 };
 use crate::effects::{Bound, CommandResult};
 use crate::rows::oauth::{OAuthRow, SignIn};
@@ -91,11 +91,11 @@ impl State {
 
     pub(super) fn check_code(
         &self,
-        person: &Person,
+        sso_user: &SsoUser,
         code: &AuthorizationCode,
     ) -> Result<(), CommandResult> {
         within("client", code.client_name.len(), limits::ADDRESS_BYTES)?;
-        self.check_unbarred(person, &code.server)?;
+        self.check_unbarred(sso_user, &code.server)?;
         if self.code(&code.id).is_some() || self.sign_in(&code.id).is_some() {
             return Err(CommandResult::Conflict { revision: 0 });
         }
@@ -105,9 +105,13 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn code_put(&mut self, entry: &mut Entry, code: AuthorizationCode) -> Applying {
-        let person = self.person(&code.owner).ok_or(CommandResult::NotFound)?;
-        self.check_code(person, &code)?;
+    pub(super) fn code_put(
+        &mut self,
+        entry: &mut Entry,
+        code: AuthorizationCode,
+    ) -> CommandStepResult {
+        let sso_user = self.sso_user(&code.owner).ok_or(CommandResult::NotFound)?;
+        self.check_code(sso_user, &code)?;
         entry.touch(Row::OAuth(self.oauth.insert_code(code)));
         Ok(DONE)
     }
@@ -125,10 +129,10 @@ impl State {
         id: SignInId,
         proof: TokenHash,
         new_grant: GrantId,
-        terms: Terms,
-    ) -> Applying {
+        terms: SignInTerms,
+    ) -> CommandStepResult {
         if self.sign_in(&id).is_some_and(|begun| begun.proof == proof) {
-            self.end_sign_in(entry, GATE_ACTOR, id, SignInEnd::Reused);
+            self.end_sign_in(entry, GATEWAY_ACTOR, id, SignInEnd::Reused);
             return Ok(CommandResult::NotFound);
         }
         let code = self
@@ -138,7 +142,7 @@ impl State {
         if !self.are_rules(terms.tokens.rules) {
             return Err(CommandResult::Stale);
         }
-        let grant = self.person_grant(
+        let grant = self.sso_user_grant(
             entry,
             &code.owner,
             code.server,
@@ -151,7 +155,7 @@ impl State {
             .iter()
             .min_by_key(|id| self.sign_in(id).map(SignIn::used));
         if let Some(idlest) = idlest.filter(|_| others.len() >= limits::SIGN_INS_PER_GRANT) {
-            self.end_sign_in(entry, GATE_ACTOR, *idlest, SignInEnd::Expired);
+            self.end_sign_in(entry, GATEWAY_ACTOR, *idlest, SignInEnd::Expired);
         }
         let sign_in = SignIn {
             id,
@@ -166,7 +170,7 @@ impl State {
         entry.touch(Row::OAuth(self.oauth.insert_sign_in(sign_in)));
         Ok(self.admin_record(
             entry,
-            GATE_ACTOR,
+            GATEWAY_ACTOR,
             "sign_in",
             &text::sign_in(&id),
             &code.owner,
@@ -175,7 +179,7 @@ impl State {
 
     /// Creates or updates the user's SSO grant for a server, with this policy. `new` is the ID for
     /// a new grant.
-    pub(crate) fn person_grant(
+    pub(crate) fn sso_user_grant(
         &mut self,
         entry: &mut Entry,
         owner: &str,
@@ -183,20 +187,20 @@ impl State {
         new: GrantId,
         policy: Option<String>,
     ) -> Result<GrantId, CommandResult> {
-        let mut person = self.person(owner).ok_or(CommandResult::NotFound)?.clone();
-        self.check_unbarred(&person, &server)?;
+        let mut sso_user = self.sso_user(owner).ok_or(CommandResult::NotFound)?.clone();
+        self.check_unbarred(&sso_user, &server)?;
         let (name, policy) = match self.server(&server) {
             Some(server) => (&*server.name, policy),
             None if server == ServerId::ALL => ("all", None),
             None => return Err(CommandResult::NotFound),
         };
-        let old = person.grants.get(&server).and_then(|id| self.grant(id));
+        let old = sso_user.grants.get(&server).and_then(|id| self.grant(id));
         let grant = old.map_or(new, |old| old.id);
         let put = GrantPut {
-            actor: GATE_ACTOR.into(),
+            actor: GATEWAY_ACTOR.into(),
             grant,
             label: format!("{name}-{}", text::grant(&grant)),
-            owner: Some(person.owner.clone()),
+            owner: Some(sso_user.owner.clone()),
             server,
             policy,
             token: NO_TOKEN,
@@ -205,8 +209,8 @@ impl State {
             expected: old.map_or(0, |old| old.revision),
         };
         applied(self.grant_put(entry, put))?;
-        if person.grants.insert(server, grant).is_none() {
-            entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        if sso_user.grants.insert(server, grant).is_none() {
+            entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
         }
         Ok(grant)
     }
@@ -217,8 +221,8 @@ impl State {
         entry: &mut Entry,
         id: SignInId,
         presented: TokenHash,
-        terms: Terms,
-    ) -> Applying {
+        terms: SignInTerms,
+    ) -> CommandStepResult {
         let sign_in = self.sign_in(&id).filter(|sign_in| entry.t < sign_in.ends);
         let mut sign_in = sign_in.ok_or(CommandResult::NotFound)?.clone();
         let newest = sign_in.tokens.last().map(|pair| pair.refresh);
@@ -227,7 +231,7 @@ impl State {
         }
         let grant = self.grant(&sign_in.grant).ok_or(CommandResult::NotFound)?;
         let (owner, server) = (grant.owner.clone().unwrap_or_default(), grant.server);
-        self.person_grant(entry, &owner, server, sign_in.grant, Some(terms.policy))?;
+        self.sso_user_grant(entry, &owner, server, sign_in.grant, Some(terms.policy))?;
         if sign_in.tokens.len() >= limits::TOKEN_PAIRS {
             sign_in.tokens.remove(0);
         }
@@ -288,7 +292,7 @@ impl State {
                 return;
             };
             self.remove_code(entry, id);
-            self.end_sign_in(entry, GATE_ACTOR, id, SignInEnd::Expired);
+            self.end_sign_in(entry, GATEWAY_ACTOR, id, SignInEnd::Expired);
         }
     }
 }

@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
-use super::{Applying, DONE, GATE_ACTOR, OAuthTables, applied, within};
+use super::{CommandStepResult, DONE, GATEWAY_ACTOR, OAuthTables, applied, within};
 use crate::audit_log::Entry;
-use crate::command::{GrantId, OAUTH, Person, PersonPut, ServerId, Subject, USER_IDS};
+use crate::command::{GrantId, OAUTH, ServerId, SsoUser, SsoUserPut, Subject, USER_IDS};
 use crate::effects::{Bound, CommandResult, Unauthorised};
 use crate::grants::AdminChange;
 use crate::rows::Row;
@@ -18,13 +18,13 @@ use crate::{State, describe, limits};
 const BARRED: CommandResult = CommandResult::Unauthorised(Unauthorised::Revoked);
 
 impl OAuthTables {
-    pub(super) fn insert_person(&mut self, person: Person) -> OAuthRow {
-        let owner = person.owner.clone();
-        self.groups_bytes = self.groups_bytes.saturating_add(bytes(&person.groups));
-        if let Some(old) = self.people.insert(key(&owner), person) {
+    pub(super) fn insert_sso_user(&mut self, sso_user: SsoUser) -> OAuthRow {
+        let owner = sso_user.owner.clone();
+        self.groups_bytes = self.groups_bytes.saturating_add(bytes(&sso_user.groups));
+        if let Some(old) = self.sso_users.insert(key(&owner), sso_user) {
             self.groups_bytes = self.groups_bytes.saturating_sub(bytes(&old.groups));
         }
-        OAuthRow::Person(owner)
+        OAuthRow::SsoUser(owner)
     }
 }
 
@@ -49,23 +49,23 @@ impl State {
     /// The user of this name who has signed in, or who was removed. Of two accounts whose names
     /// differ only in letter case, only the exact spelling finds one.
     #[must_use]
-    pub fn person(&self, owner: &str) -> Option<&Person> {
-        self.oauth.people.get(&key(owner)).or_else(|| {
-            let mut similar = self.people_of_key(owner);
+    pub fn sso_user(&self, owner: &str) -> Option<&SsoUser> {
+        self.oauth.sso_users.get(&key(owner)).or_else(|| {
+            let mut similar = self.sso_users_of_key(owner);
             similar.next().filter(|_| similar.next().is_none())
         })
     }
 
-    fn people_of_key(&self, owner: &str) -> impl Iterator<Item = &Person> {
+    fn sso_users_of_key(&self, owner: &str) -> impl Iterator<Item = &SsoUser> {
         let (key, is_keyed) = (UserKey::of(owner), self.version() >= USER_KEYS);
-        let from = self.oauth.people.range((key.clone(), String::new())..);
+        let from = self.oauth.sso_users.range((key.clone(), String::new())..);
         from.take_while(move |(found, _)| is_keyed && found.0 == key)
-            .map(|(_, person)| person)
+            .map(|(_, sso_user)| sso_user)
     }
 
     /// All SSO users, ordered by name.
-    pub fn people(&self) -> impl Iterator<Item = &Person> {
-        self.oauth.people.values()
+    pub fn sso_users(&self) -> impl Iterator<Item = &SsoUser> {
+        self.oauth.sso_users.values()
     }
 
     /// Whether a grant that once existed is revoked. A deleted grant counts as revoked.
@@ -76,7 +76,12 @@ impl State {
             .is_none_or(|grant| grant.revoked_at.is_some())
     }
 
-    pub(super) fn rules_put(&mut self, entry: &mut Entry, actor: &str, text: String) -> Applying {
+    pub(super) fn rules_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        text: String,
+    ) -> CommandStepResult {
         within("rules", text.len(), limits::OAUTH_TEXT_BYTES)?;
         let digest = |text: &str| -> [u8; 32] { Sha256::digest(text).into() };
         let old = self.sign_in_rules();
@@ -108,26 +113,26 @@ impl State {
     }
 
     /// `Unauthorised::Unknown`: the name belongs to another account.
-    pub(super) fn person_put(&mut self, entry: &mut Entry, put: PersonPut) -> Applying {
+    pub(super) fn sso_user_put(&mut self, entry: &mut Entry, put: SsoUserPut) -> CommandStepResult {
         let owner = put.tokens.owner.clone().ok_or(CommandResult::NotFound)?;
         self.follow_account(entry, &owner, &put)?;
-        let mut person = match self.person(&owner) {
+        let mut sso_user = match self.sso_user(&owner) {
             Some(known) if known.removed => return Err(BARRED),
             Some(known) if known.subject.as_ref() == Some(&put.subject) => known.clone(),
-            None if self.people_of_key(&owner).next().is_none() => {
-                self.new_person(owner, put.subject)?
+            None if self.sso_users_of_key(&owner).next().is_none() => {
+                self.new_sso_user(owner, put.subject)?
             }
             Some(_) | None => return Err(CommandResult::Unauthorised(Unauthorised::Unknown)),
         };
-        self.check_groups(&person, &put.groups)?;
+        self.check_groups(&sso_user, &put.groups)?;
         if let Some(code) = &put.code {
-            self.check_code(&person, code)?;
+            self.check_code(&sso_user, code)?;
         }
         self.check_sealed(&put.tokens)?;
-        self.register_user(entry, &person.owner, person.subject.as_ref());
+        self.register_user(entry, &sso_user.owner, sso_user.subject.as_ref());
         applied(self.credential_put(entry, put.tokens))?;
-        (person.groups, person.confirmed) = (put.groups, entry.t);
-        entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        (sso_user.groups, sso_user.confirmed) = (put.groups, entry.t);
+        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
         if let Some(code) = put.code {
             entry.touch(Row::OAuth(self.oauth.insert_code(code)));
         }
@@ -137,44 +142,49 @@ impl State {
     /// Renames the user of a known account that signs in under a new name. The tokens in `put` were
     /// encrypted without regard to the user's stored ones, so this returns `Stale` to have them
     /// sent again.
-    fn follow_account(&mut self, entry: &mut Entry, name: &str, put: &PersonPut) -> Applying {
+    fn follow_account(
+        &mut self,
+        entry: &mut Entry,
+        name: &str,
+        put: &SsoUserPut,
+    ) -> CommandStepResult {
         let user = self.user_of_account(&put.subject);
         let user = user.filter(|user| !user.names.iter().any(|it| UserKey::matches(it, name)));
         let Some(former) = user.and_then(|user| user.names.last()).cloned() else {
             return Ok(DONE);
         };
-        if self.knows_user(name) || self.people_of_key(name).next().is_some() {
+        if self.knows_user(name) || self.sso_users_of_key(name).next().is_some() {
             return Err(CommandResult::Unauthorised(Unauthorised::Unknown));
         }
-        if let Some((person, code)) = self.person(&former).zip(put.code.as_ref()) {
-            self.check_code(person, code)?;
+        if let Some((sso_user, code)) = self.sso_user(&former).zip(put.code.as_ref()) {
+            self.check_code(sso_user, code)?;
         }
-        self.user_rename(entry, GATE_ACTOR, (&former, name))?;
+        self.user_rename(entry, GATEWAY_ACTOR, (&former, name))?;
         Err(CommandResult::Stale)
     }
 
-    fn new_person(&self, owner: String, subject: Subject) -> Result<Person, CommandResult> {
+    fn new_sso_user(&self, owner: String, subject: Subject) -> Result<SsoUser, CommandResult> {
         within("issuer", subject.issuer.len(), limits::URL_BYTES)?;
         within("subject", subject.id.len(), limits::ADDRESS_BYTES)?;
-        if self.oauth.people.len() >= limits::PEOPLE {
-            return Err(CommandResult::Full(Bound::People));
+        if self.oauth.sso_users.len() >= limits::SSO_USERS {
+            return Err(CommandResult::Full(Bound::SsoUsers));
         }
         // A blocked account must not return under another name.
         let subject = Some(subject);
-        let mut same = self.people().filter(|other| other.subject == subject);
+        let mut same = self.sso_users().filter(|other| other.subject == subject);
         if same.any(|other| other.removed || other.grants.values().any(|id| self.is_revoked(id))) {
             return Err(BARRED);
         }
-        Ok(Person {
+        Ok(SsoUser {
             owner,
             subject,
-            ..Person::default()
+            ..SsoUser::default()
         })
     }
 
-    fn check_groups(&self, person: &Person, groups: &[String]) -> Result<(), CommandResult> {
+    fn check_groups(&self, sso_user: &SsoUser, groups: &[String]) -> Result<(), CommandResult> {
         within("groups", bytes(groups), limits::GROUPS_BYTES)?;
-        let more = bytes(groups).saturating_sub(bytes(&person.groups));
+        let more = bytes(groups).saturating_sub(bytes(&sso_user.groups));
         if self.oauth.groups_bytes.saturating_add(more) > limits::ALL_GROUPS_BYTES {
             return Err(CommandResult::Full(Bound::Groups));
         }
@@ -184,11 +194,11 @@ impl State {
     /// Rejects a user who was removed, or whose grant for this server was revoked.
     pub(super) fn check_unbarred(
         &self,
-        person: &Person,
+        sso_user: &SsoUser,
         server: &ServerId,
     ) -> Result<(), CommandResult> {
-        let grant = person.grants.get(server);
-        if person.removed || grant.is_some_and(|grant| self.is_revoked(grant)) {
+        let grant = sso_user.grants.get(server);
+        if sso_user.removed || grant.is_some_and(|grant| self.is_revoked(grant)) {
             return Err(BARRED);
         }
         Ok(())
@@ -196,51 +206,55 @@ impl State {
 
     /// Updates a user's groups and confirmation time. Does nothing if the groups exceed a size
     /// limit.
-    pub(super) fn person_confirm(&mut self, entry: &mut Entry, owner: &str, groups: Vec<String>) {
-        if let Some(mut person) = self.person(owner).cloned()
-            && self.check_groups(&person, &groups).is_ok()
+    pub(super) fn sso_user_confirm(&mut self, entry: &mut Entry, owner: &str, groups: Vec<String>) {
+        if let Some(mut sso_user) = self.sso_user(owner).cloned()
+            && self.check_groups(&sso_user, &groups).is_ok()
         {
-            (person.groups, person.confirmed) = (groups, entry.t);
-            entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+            (sso_user.groups, sso_user.confirmed) = (groups, entry.t);
+            entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
         }
     }
 
-    pub(super) fn person_restore(&mut self, entry: &mut Entry, person: &Person) -> Applying {
-        if self.oauth.people.contains_key(&key(&person.owner)) {
+    pub(super) fn sso_user_restore(
+        &mut self,
+        entry: &mut Entry,
+        sso_user: &SsoUser,
+    ) -> CommandStepResult {
+        if self.oauth.sso_users.contains_key(&key(&sso_user.owner)) {
             return Err(CommandResult::Conflict { revision: 0 });
         }
-        entry.touch(Row::OAuth(self.oauth.insert_person(person.clone())));
-        if !person.removed || self.users_ever_named(&person.owner).is_empty() {
-            self.register_person(entry, person);
+        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user.clone())));
+        if !sso_user.removed || self.users_ever_named(&sso_user.owner).is_empty() {
+            self.register_sso_user(entry, sso_user);
         }
         Ok(DONE)
     }
 
     /// Blocks the name from signing in, even if it has never been used.
-    pub(crate) fn person_remove(&mut self, entry: &mut Entry, owner: &str) {
+    pub(crate) fn sso_user_remove(&mut self, entry: &mut Entry, owner: &str) {
         if self.version() < OAUTH {
             return;
         }
-        let known = self.person(owner);
-        let person = Person {
+        let known = self.sso_user(owner);
+        let sso_user = SsoUser {
             owner: known.map_or(owner, |known| &known.owner).into(),
             subject: known.and_then(|known| known.subject.clone()),
             removed: true,
-            ..Person::default()
+            ..SsoUser::default()
         };
-        entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
         self.remove_codes_of(entry, owner);
     }
 
-    pub(crate) fn rename_person(&mut self, entry: &mut Entry, from: &str, to: &str) {
+    pub(crate) fn rename_sso_user(&mut self, entry: &mut Entry, from: &str, to: &str) {
         self.remove_codes_of(entry, from);
-        let stored = self.person(from).map(|person| key(&person.owner));
-        if let Some(mut person) = stored.and_then(|key| self.oauth.people.remove(&key)) {
-            let groups = bytes(&person.groups);
+        let stored = self.sso_user(from).map(|sso_user| key(&sso_user.owner));
+        if let Some(mut sso_user) = stored.and_then(|key| self.oauth.sso_users.remove(&key)) {
+            let groups = bytes(&sso_user.groups);
             self.oauth.groups_bytes = self.oauth.groups_bytes.saturating_sub(groups);
-            let old = core::mem::replace(&mut person.owner, to.into());
-            entry.touch(Row::OAuth(OAuthRow::Person(old)));
-            entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+            let old = core::mem::replace(&mut sso_user.owner, to.into());
+            entry.touch(Row::OAuth(OAuthRow::SsoUser(old)));
+            entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
         }
     }
 
@@ -255,39 +269,50 @@ impl State {
     }
 
     /// Lifts a user's removal and blocked grants. A removed name is then free for any account.
-    pub(super) fn owner_allow(&mut self, entry: &mut Entry, actor: &str, owner: &str) -> Applying {
-        let mut person = self.person(owner).ok_or(CommandResult::NotFound)?.clone();
+    pub(super) fn owner_allow(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        owner: &str,
+    ) -> CommandStepResult {
+        let mut sso_user = self.sso_user(owner).ok_or(CommandResult::NotFound)?.clone();
         let old = self.user_fields(owner);
-        let (removed, stored) = (person.removed, key(&person.owner));
-        if removed && person.subject.is_some() && self.version() >= USER_IDS {
+        let (removed, stored) = (sso_user.removed, key(&sso_user.owner));
+        if removed && sso_user.subject.is_some() && self.version() >= USER_IDS {
             // An account that was stored under several names was removed under all of them.
-            let is_same = |other: &Person| other.removed && other.subject == person.subject;
-            for (_, other) in self.oauth.people.extract_if(.., |_, other| is_same(other)) {
-                entry.touch(Row::OAuth(OAuthRow::Person(other.owner)));
+            let is_same = |other: &SsoUser| other.removed && other.subject == sso_user.subject;
+            for (_, other) in self
+                .oauth
+                .sso_users
+                .extract_if(.., |_, other| is_same(other))
+            {
+                entry.touch(Row::OAuth(OAuthRow::SsoUser(other.owner)));
             }
         }
-        person.grants.retain(|_, grant| !self.is_revoked(grant));
+        sso_user.grants.retain(|_, grant| !self.is_revoked(grant));
         if removed {
-            person.groups.clear();
+            sso_user.groups.clear();
         }
-        entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
         if removed {
-            self.oauth.people.remove(&stored);
+            self.oauth.sso_users.remove(&stored);
         }
         let fields = (old, self.user_fields(owner));
         Ok(self.described_record(entry, (actor, "owner_allow"), ("people", owner), &fields))
     }
 
     pub(crate) fn user_fields(&self, owner: &str) -> describe::DescribedFields {
-        let person = self.person(owner);
-        let is_removed = person.is_some_and(|person| person.removed);
+        let sso_user = self.sso_user(owner);
+        let is_removed = sso_user.is_some_and(|sso_user| sso_user.removed);
         let status = if is_removed { "removed" } else { "allowed" };
         let grants = self.grants.values().filter(|grant| {
             grant.revoked_at.is_none() && self.is_owned_by(grant.owner.as_deref(), owner)
         });
         let credentials = self.credentials.iter();
         let credentials = credentials.filter(|one| self.is_owned_by(one.owner.as_deref(), owner));
-        let by_sso = person.into_iter().flat_map(|person| person.grants.values());
+        let by_sso = sso_user
+            .into_iter()
+            .flat_map(|sso_user| sso_user.grants.values());
         let blocked = by_sso.filter(|grant| self.is_revoked(grant));
         Vec::from([
             ("status", status.into()),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::joined;
 use super::tools::ApprovalStatus;
-use crate::command::{Micros, ProposedChange, SecondPerson};
+use crate::command::{Micros, ProposedChange, TwoPersonMode};
 use crate::times::micros;
 
 /// A request for two-person approval of a change.
@@ -43,7 +43,7 @@ pub(crate) struct PolicyAuthors {
 
 /// A use of break-glass, which changes the two-person setting without approval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BrokenGlass {
+pub struct BreakGlassUse {
     #[serde(with = "micros")]
     pub time: Micros,
     pub reason: String,
@@ -51,8 +51,8 @@ pub struct BrokenGlass {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ChangeControl {
-    pub(crate) setting: SecondPerson,
-    pub(crate) broken: Option<BrokenGlass>,
+    pub(crate) setting: TwoPersonMode,
+    pub(crate) broken: Option<BreakGlassUse>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

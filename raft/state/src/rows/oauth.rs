@@ -86,7 +86,7 @@ pub(crate) enum OAuthRow {
     Code(SignInId),
     Connector(ServerId),
     Lease(CredentialId),
-    Person(String),
+    SsoUser(String),
     Rules,
     SignIn(SignInId),
 }
@@ -94,7 +94,7 @@ pub(crate) enum OAuthRow {
 pub(crate) const CODE: u8 = b'C';
 pub(crate) const LEASE: u8 = b'L';
 pub(crate) const CONNECTOR: u8 = b'N';
-pub(crate) const PERSON: u8 = b'P';
+pub(crate) const SSO_USER: u8 = b'P';
 pub(crate) const RULES: u8 = b'R';
 pub(crate) const SIGN_IN: u8 = b'S';
 
@@ -104,7 +104,7 @@ impl OAuthRow {
             Self::Code(id) => joined(CODE, &id.0),
             Self::Connector(server) => joined(CONNECTOR, &server.0),
             Self::Lease(id) => joined(LEASE, &id.0),
-            Self::Person(owner) => joined(PERSON, owner.as_bytes()),
+            Self::SsoUser(owner) => joined(SSO_USER, owner.as_bytes()),
             Self::Rules => joined(RULES, &[]),
             Self::SignIn(id) => joined(SIGN_IN, &id.0),
         }

@@ -29,7 +29,7 @@ pub struct ApprovalRequest {
     /// The rows of the rules that require approval.
     pub rules: Vec<u32>,
     /// The number of approvals needed.
-    pub people: u8,
+    pub approver_count: u8,
     /// When the call was first attempted.
     #[serde(with = "micros")]
     pub asked: Micros,
@@ -120,7 +120,7 @@ pub(crate) struct PinnedHashes {
 /// What a role has beyond [`crate::command::Staff`]. Only a limited or SSO role has this row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RoleTerms {
-    pub(crate) person: String,
+    pub(crate) user: String,
     pub(crate) servers: Vec<String>,
     pub(crate) is_from_sso: bool,
 }
@@ -156,9 +156,9 @@ impl ToolRow {
         match self {
             Self::Inventory(server) => joined(INVENTORY, &server.0),
             Self::Pinned(server) => joined(PINNED, &server.0),
-            Self::RoleTerms(person) => joined(ROLE_TERMS, person.as_bytes()),
+            Self::RoleTerms(user) => joined(ROLE_TERMS, user.as_bytes()),
             Self::Request(id) => joined(REQUEST, id.as_bytes()),
-            Self::Staff(person) => joined(STAFF, person.as_bytes()),
+            Self::Staff(user) => joined(STAFF, user.as_bytes()),
             Self::Sums(account) => {
                 postcard::to_extend(account, joined(SUMS, &[])).expect("plain data always encodes")
             }

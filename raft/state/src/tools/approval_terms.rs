@@ -55,7 +55,7 @@ impl State {
     /// still approve.
     pub(super) fn terms_hold(&self, request: &ApprovalRequest, grant: &Grant) -> bool {
         let may_approve = |name: &String| {
-            self.staff_member(name).is_some_and(|staff| {
+            self.role_assignment_of(name).is_some_and(|staff| {
                 staff.role.may(Permission::Approve) && self.now() < staff.expires
             }) && self.may_decide_for(name, &grant.id)
         };
@@ -115,7 +115,7 @@ impl State {
 }
 
 fn texts_with_references(upstream: &Upstream) -> impl Iterator<Item = &str> {
-    let values = if let Upstream::Program { environment, .. } = upstream {
+    let values = if let Upstream::Stdio { environment, .. } = upstream {
         environment
     } else {
         upstream.headers()

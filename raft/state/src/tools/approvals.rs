@@ -9,10 +9,10 @@ use tollbook_audit::record::Approval;
 use tollbook_audit::{Record, hex};
 
 use super::ToolTables;
-use crate::applying::{Applying, ApproverRuling, within};
+use crate::apply_helpers::{ApproverRuling, CommandStepResult, within};
 use crate::audit_log::Entry;
 use crate::command::{CallId, CredentialId, GrantId, Micros, Permission, Resealed};
-use crate::effects::{CommandResult, NotDecided};
+use crate::effects::{ApprovalFailure, CommandResult};
 use crate::evidence::day_of;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ToolRow};
 use crate::rows::{OpenCall, Row};
@@ -180,24 +180,24 @@ impl State {
     pub(crate) fn decide(
         &mut self,
         entry: &mut Entry,
-        person: String,
+        user: String,
         id: &str,
         ruling: ApproverRuling<'_>,
         message: Option<String>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         for text in [ruling.reason(), message.as_deref()] {
             within("reason", text.map_or(0, str::len), limits::REASON_BYTES)?;
         }
         let request = self.request(id);
         let request = request.filter(|request| entry.t < request.until && !request.is_in_use());
         let mut request = request.ok_or(CommandResult::NotFound)?.clone();
-        self.may_decide(&person, &request, ruling.approves())
+        self.may_decide(&user, &request, ruling.approves())
             .map_err(CommandResult::NotDecided)?;
         let definition = text::hex_option(request.definition.as_ref());
         let record = Approval {
             grant: &text::grant(&request.grant),
             request: id,
-            person: &person,
+            user: &user,
             decision: if ruling.approves() {
                 "approve"
             } else {
@@ -215,8 +215,8 @@ impl State {
                 terms.message = message;
             }
         } else {
-            request.approvers.push(person);
-            if request.approvers.len() >= usize::from(request.people) {
+            request.approvers.push(user);
+            if request.approvers.len() >= usize::from(request.approver_count) {
                 request.status = ApprovalStatus::Approved;
                 request.leave_time_to_call(entry.t);
             }
@@ -229,30 +229,30 @@ impl State {
     /// approving, because that can only stop a call.
     fn may_decide(
         &self,
-        person: &str,
+        user: &str,
         request: &ApprovalRequest,
         approves: bool,
-    ) -> Result<(), NotDecided> {
+    ) -> Result<(), ApprovalFailure> {
         let staff = self
-            .staff_member(person)
+            .role_assignment_of(user)
             .filter(|staff| self.now() < staff.expires);
         let owner = self
             .grant(&request.grant)
             .and_then(|grant| grant.owner.as_ref());
-        let is_person = |name: &String| self.may_be_named(person, name);
+        let is_user = |name: &String| self.may_be_named(user, name);
         Err(
             if staff.is_none_or(|staff| !staff.role.may(Permission::Approve)) {
-                NotDecided::NoRole
-            } else if !self.may_decide_for(person, &request.grant) {
-                NotDecided::Limited
+                ApprovalFailure::NoRole
+            } else if !self.may_decide_for(user, &request.grant) {
+                ApprovalFailure::Limited
             } else if request.status == ApprovalStatus::Void || !self.is_current(request) {
-                NotDecided::Void
-            } else if owner.is_some_and(is_person) {
-                NotDecided::Owner
+                ApprovalFailure::Void
+            } else if owner.is_some_and(is_user) {
+                ApprovalFailure::Owner
             } else if request.status == ApprovalStatus::Refused {
-                NotDecided::Refused
-            } else if approves && request.approvers.iter().any(is_person) {
-                NotDecided::Twice
+                ApprovalFailure::Refused
+            } else if approves && request.approvers.iter().any(is_user) {
+                ApprovalFailure::Twice
             } else {
                 return Ok(());
             },

@@ -11,7 +11,7 @@ use tollbook_audit::{Record, hex};
 
 use super::ToolTables;
 use super::variants::{DROPPED, ListTrust, ToolPins, caller_digest};
-use crate::applying::{Applying, applied, within};
+use crate::apply_helpers::{CommandStepResult, applied, within};
 use crate::audit_log::Entry;
 use crate::command::{
     Account, Definition, GrantId, Inventory, ListCaller, Listing, Micros, OnChange, ServerId,
@@ -328,7 +328,7 @@ impl State {
     /// Whether listing a tool with this hash would change nothing. Without a caller, the list is
     /// the gateway's own.
     #[must_use]
-    pub fn is_listed_so(
+    pub fn is_listing_unchanged(
         &self,
         server: ServerId,
         name: &str,
@@ -379,7 +379,7 @@ impl State {
         entry: &mut Entry,
         put: ServerPut,
         on_change: OnChange,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let (server, actor) = (put.server, put.actor.clone());
         let result = applied(self.server_put(entry, put))?;
         let inventory = self.inventory(server);
@@ -412,7 +412,7 @@ impl State {
         entry: &mut Entry,
         listing: Listing,
         caller: Option<&ListCaller>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let (server, first) = (listing.server, self.next_index(entry));
         self.server(&server).ok_or(CommandResult::NotFound)?;
         within("tools", listing.tools.len(), limits::TOOLS)?;
@@ -459,7 +459,7 @@ impl State {
         let hash = listed.hash;
         let brings_text =
             listed.text.is_some() && self.wants_text(server, &name, &hash, text_bytes(&listed));
-        let is_known = self.is_listed_so(server, &name, &hash, caller) && !brings_text;
+        let is_known = self.is_listing_unchanged(server, &name, &hash, caller) && !brings_text;
         let others = self.tools_of(server).filter(|tool| tool.name != name);
         if is_known || others.count() >= limits::TOOLS {
             return;
@@ -529,7 +529,7 @@ impl State {
         server: ServerId,
         hash: [u8; 32],
         names: &[String],
-    ) -> Applying {
+    ) -> CommandStepResult {
         self.check_looked_at(server, hash)?;
         for name in names {
             let listed = self
@@ -562,7 +562,7 @@ impl State {
         server: ServerId,
         hash: [u8; 32],
         definitions: &[[u8; 32]],
-    ) -> Applying {
+    ) -> CommandStepResult {
         self.check_looked_at(server, hash)?;
         let names = self
             .tools_of(server)
@@ -614,7 +614,7 @@ impl State {
         &mut self,
         entry: &mut Entry,
         variants: ToolVariants,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let (server, first) = (variants.server, self.next_index(entry));
         let tool = self.tool(server, &variants.name).cloned();
         let tool = tool.ok_or(CommandResult::NotFound)?;
@@ -641,7 +641,7 @@ impl State {
         entry: &mut Entry,
         inventory: Inventory,
         tools: Vec<Tool>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let (server, first) = (inventory.server, self.next_index(entry));
         self.server(&server).ok_or(CommandResult::NotFound)?;
         within("tools", tools.len(), limits::TOOLS)?;

@@ -10,20 +10,20 @@ use serde::{Deserialize, Serialize};
 
 use self::in_place::{HOURS, hour_of, hours_between};
 use super::ToolTables;
-use crate::applying::{Applying, DONE, within};
+use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit_log::Entry;
 use crate::codec::CodecError;
-use crate::command::{Account, Controls, GrantId, Label, Micros};
-use crate::effects::{Bound, CommandResult, NotDecided, Rejection};
+use crate::command::{Account, AdmissionControls, GrantId, Label, Micros};
+use crate::effects::{ApprovalFailure, Bound, CommandResult, Rejection};
 use crate::grants::AdminChange;
 use crate::rows::tools::ToolRow;
 use crate::rows::{Grant, OpenCall, Row};
 use crate::users::{AccountMove, USER_KEYS, keyed};
-use crate::{GATE_ACTOR, State, describe, limits, text};
+use crate::{GATEWAY_ACTOR, State, describe, limits, text};
 
 /// One user's counter for one label.
 #[derive(Debug, Serialize, Deserialize)]
-struct Sum<'a> {
+struct HourlyLabelCounter<'a> {
     label: &'a str,
     /// The size of the audit log when the counter started from 0. Earlier calls are not included.
     since: u64,
@@ -32,7 +32,7 @@ struct Sum<'a> {
     bytes: Vec<u64>,
 }
 
-impl Sum<'_> {
+impl HourlyLabelCounter<'_> {
     fn total(&self, now: u64) -> u64 {
         let counted = self
             .bytes
@@ -51,7 +51,7 @@ impl Sum<'_> {
         }
     }
 
-    fn merge(&mut self, other: &Sum<'_>) {
+    fn merge(&mut self, other: &HourlyLabelCounter<'_>) {
         self.add(other.hour, 0);
         self.bytes.resize(HOURS, 0);
         self.since = self.since.max(other.since);
@@ -63,11 +63,11 @@ impl Sum<'_> {
     }
 }
 
-fn unpack(packed: &[u8]) -> Result<Vec<Sum<'_>>, CodecError> {
+fn unpack(packed: &[u8]) -> Result<Vec<HourlyLabelCounter<'_>>, CodecError> {
     postcard::from_bytes(packed).map_err(|_| CodecError::Malformed)
 }
 
-fn pack(sums: &[Sum<'_>]) -> Option<(u64, Box<[u8]>)> {
+fn pack(sums: &[HourlyLabelCounter<'_>]) -> Option<(u64, Box<[u8]>)> {
     Some((
         newest(sums)?,
         postcard::to_extend(sums, Vec::with_capacity(256))
@@ -77,7 +77,7 @@ fn pack(sums: &[Sum<'_>]) -> Option<(u64, Box<[u8]>)> {
     ))
 }
 
-fn newest(sums: &[Sum<'_>]) -> Option<u64> {
+fn newest(sums: &[HourlyLabelCounter<'_>]) -> Option<u64> {
     sums.iter().map(|sum| sum.hour).max()
 }
 
@@ -92,7 +92,7 @@ impl ToolTables {
         Ok(ToolRow::Sums(account))
     }
 
-    fn sums_of(&self, account: &Account) -> Vec<Sum<'_>> {
+    fn sums_of(&self, account: &Account) -> Vec<HourlyLabelCounter<'_>> {
         let packed = self.sums.get(account);
         packed
             .and_then(|packed| unpack(packed).ok())
@@ -105,7 +105,7 @@ impl ToolTables {
             return;
         };
         let moved = unpack(&packed).unwrap_or_default();
-        let empty = moved.iter().map(|sum| Sum {
+        let empty = moved.iter().map(|sum| HourlyLabelCounter {
             bytes: Vec::new(),
             ..*sum
         });
@@ -123,8 +123,8 @@ impl ToolTables {
         &mut self,
         entry: &mut Entry,
         account: Account,
-        fresh: Vec<Sum<'_>>,
-        change: impl Fn(&mut Sum<'_>),
+        fresh: Vec<HourlyLabelCounter<'_>>,
+        change: impl Fn(&mut HourlyLabelCounter<'_>),
     ) {
         let mut sums = self.sums_of(&account);
         let before = newest(&sums);
@@ -154,7 +154,7 @@ impl ToolTables {
 impl State {
     /// The bytes that a user has received under each label, as of `now`.
     #[must_use]
-    pub fn seen_by(&self, account: &Account, now: Micros) -> Vec<(&str, u64)> {
+    pub fn label_totals(&self, account: &Account, now: Micros) -> Vec<(&str, u64)> {
         let sums = self.tools.sums_of(account).into_iter();
         sums.map(|sum| (sum.label, sum.total(hour_of(now))))
             .filter(|(_, total)| *total > 0)
@@ -162,7 +162,7 @@ impl State {
     }
 
     /// The bytes that a user has received under one label, as of the replicated time.
-    pub(crate) fn seen_under(&self, account: &Account, label: &str) -> u64 {
+    pub(crate) fn label_total(&self, account: &Account, label: &str) -> u64 {
         let packed = self.tools.sums.get(account);
         packed.map_or(0, |packed| {
             in_place::total(packed, label, hour_of(self.now()))
@@ -193,7 +193,11 @@ impl State {
 
     /// The system limit that these calls' labels would exceed, if any. Only admission is limited:
     /// the response of a call that has run is always counted.
-    pub(crate) fn sums_bound(&self, grant: &Grant, controls: &[Controls]) -> Option<Bound> {
+    pub(crate) fn label_limit_reached(
+        &self,
+        grant: &Grant,
+        controls: &[AdmissionControls],
+    ) -> Option<Bound> {
         let mut labels = controls.iter().flat_map(|of| &of.labels).peekable();
         labels.peek()?;
         let account = self.account_of(grant);
@@ -202,11 +206,11 @@ impl State {
         if count < limits::OWNER_LABELS && self.tools.sums.len() < limits::GRANTS {
             return None;
         }
-        let is_new = |label: &Label| self.seen_under(&account, label) == 0;
+        let is_new = |label: &Label| self.label_total(&account, label) == 0;
         if !labels.any(is_new) {
             return None;
         }
-        let seen = self.seen_by(&account, self.now());
+        let seen = self.label_totals(&account, self.now());
         if seen.is_empty() && self.tools.sums.len() >= limits::GRANTS {
             return Some(Bound::OwnersWithSums);
         }
@@ -235,7 +239,7 @@ impl State {
         if packed.is_some_and(|packed| in_place::add(packed, labels, hour, bytes).is_some()) {
             return entry.touch(Row::Tools(ToolRow::Sums(account)));
         }
-        let fresh = labels.iter().map(|label| Sum {
+        let fresh = labels.iter().map(|label| HourlyLabelCounter {
             label,
             since,
             hour,
@@ -256,13 +260,13 @@ impl State {
         grant: GrantId,
         labels: &[Label],
         bytes: u64,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let size = labels.iter().map(Label::len).sum();
         within("labels", size, limits::LABELS_BYTES)?;
         self.grant(&grant).ok_or(CommandResult::NotFound)?;
         self.add_seen(entry, &grant, labels, bytes);
         let change = AdminChange {
-            actor: GATE_ACTOR,
+            actor: GATEWAY_ACTOR,
             action: "labels_add",
             target: &text::grant(&grant),
             name: &labels.join(","),
@@ -299,11 +303,11 @@ impl State {
         account: Account,
         label: &str,
         reason: &str,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("reason", reason.len(), limits::REASON_BYTES)?;
         let target = &match &account {
             Account::Owner(owner) if self.may_be_named(actor, owner) => {
-                return Err(CommandResult::NotDecided(NotDecided::Owner));
+                return Err(CommandResult::NotDecided(ApprovalFailure::Owner));
             }
             Account::Owner(owner) => owner.clone(),
             Account::Ownerless(grant) => text::grant(grant),
@@ -311,7 +315,7 @@ impl State {
                 return Err(CommandResult::NotFound);
             }
         };
-        let mut seen = self.seen_by(&account, entry.t).into_iter();
+        let mut seen = self.label_totals(&account, entry.t).into_iter();
         let revision = seen
             .find(|(known, _)| *known == label)
             .map_or(0, |(_, total)| total);
@@ -346,7 +350,7 @@ impl State {
         entry: &mut Entry,
         account: Account,
         packed: &[u8],
-    ) -> Applying {
+    ) -> CommandStepResult {
         let sums = unpack(packed)
             .map_err(|error| CommandResult::Rejected(Rejection::Undecodable(error)))?;
         self.tools
@@ -399,14 +403,14 @@ mod tests {
         ]
     }
 
-    fn sums() -> impl Strategy<Value = Vec<Sum<'static>>> {
+    fn sums() -> impl Strategy<Value = Vec<HourlyLabelCounter<'static>>> {
         let age = prop_oneof![4 => Just(0), 1 => 0..30_u64];
         vec(
             (any::<u64>(), age, vec(amount(), 0..=HOURS)),
             1..=LABELS.len(),
         )
         .prop_map(|all| {
-            let sum = |(label, (since, age, bytes)): (_, (_, u64, _))| Sum {
+            let sum = |(label, (since, age, bytes)): (_, (_, u64, _))| HourlyLabelCounter {
                 label,
                 since,
                 hour: NOW.saturating_sub(age),
@@ -419,7 +423,7 @@ mod tests {
     proptest! {
         /// Replicas of two versions must store the same bytes.
         #[test]
-        fn in_place_comes_to_what_unpacking_does(
+        fn in_place_updates_match_decoding_and_encoding(
             mut sums in sums(),
             labels in vec(prop::sample::select(&LABELS[..]).prop_map(Label::new), 1..3),
             bytes in amount(),
@@ -448,7 +452,7 @@ mod tests {
 
     #[test]
     fn the_usual_addition_is_made_in_place() {
-        let sum = |newest| Sum {
+        let sum = |newest| HourlyLabelCounter {
             label: "public",
             since: 7,
             hour: NOW,

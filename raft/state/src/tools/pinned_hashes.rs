@@ -6,7 +6,7 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
 use super::ToolTables;
-use crate::applying::{Applying, within};
+use crate::apply_helpers::{CommandStepResult, within};
 use crate::audit_log::Entry;
 use crate::command::{Inventory, ServerId, ToolHashes};
 use crate::effects::CommandResult;
@@ -48,7 +48,7 @@ impl State {
         actor: &str,
         server: ServerId,
         hashes: ToolHashes,
-    ) -> Applying {
+    ) -> CommandStepResult {
         let name = self.server(&server).map(|server| server.name.clone());
         let name = name.ok_or(CommandResult::NotFound)?;
         within("tools", hashes.len(), limits::TOOLS)?;

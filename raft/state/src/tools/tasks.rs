@@ -4,7 +4,7 @@
 use alloc::string::String;
 
 use super::ToolTables;
-use crate::applying::{Applying, DONE, applied, within};
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit_log::Entry;
 use crate::command::{GrantId, Handle, PolicyDigest, TaskOrigin};
 use crate::effects::CommandResult;
@@ -62,7 +62,7 @@ impl State {
         entry: &mut Entry,
         origin: TaskOrigin,
         text: Option<String>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within(
             "tool",
             origin.tool.as_ref().map_or(0, String::len),

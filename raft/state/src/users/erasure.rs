@@ -5,7 +5,7 @@ use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
-use crate::applying::{Applying, within};
+use crate::apply_helpers::{CommandStepResult, within};
 use crate::audit_log::Entry;
 use crate::command::{GrantId, Micros, UserId};
 use crate::effects::{CommandResult, Rejection};
@@ -54,7 +54,7 @@ impl State {
         actor: &str,
         id: UserId,
         period: &RangeInclusive<u32>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let keys = self.erasable(self.grants_of_user(id), period);
         let user = self.user(&id).filter(|_| !keys.is_empty());

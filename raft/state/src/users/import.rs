@@ -7,9 +7,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::UserKey;
-use crate::applying::{Applying, DONE, within};
+use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit_log::Entry;
-use crate::command::{GrantHistory, GrantId, Person, User};
+use crate::command::{GrantHistory, GrantId, SsoUser, User};
 use crate::evidence::day_of;
 use crate::rows::Row;
 use crate::{State, limits};
@@ -23,14 +23,14 @@ impl State {
 
     /// Gives an ID to each user with an SSO account, a role, a credential or an active grant.
     pub(crate) fn migrate_user_ids(&mut self, entry: &mut Entry) {
-        let mut people: Vec<_> = self.people().cloned().collect();
+        let mut sso_users: Vec<_> = self.sso_users().cloned().collect();
         // The name that an account has used last becomes the one that is shown.
-        people.sort_by_key(|person| person.confirmed);
-        for person in people {
-            self.register_person(entry, &person);
+        sso_users.sort_by_key(|sso_user| sso_user.confirmed);
+        for sso_user in sso_users {
+            self.register_sso_user(entry, &sso_user);
         }
         let owners = self.credentials().filter_map(|one| one.owner.clone());
-        let names = self.staff().map(|staff| staff.person.clone()).chain(owners);
+        let names = self.staff().map(|staff| staff.user.clone()).chain(owners);
         for name in names.collect::<Vec<String>>() {
             self.register_user(entry, &name, None);
         }
@@ -43,10 +43,10 @@ impl State {
         }
     }
 
-    pub(crate) fn register_person(&mut self, entry: &mut Entry, person: &Person) {
-        self.register_user(entry, &person.owner, person.subject.as_ref());
-        if person.removed {
-            self.release_name(entry, &person.owner);
+    pub(crate) fn register_sso_user(&mut self, entry: &mut Entry, sso_user: &SsoUser) {
+        self.register_user(entry, &sso_user.owner, sso_user.subject.as_ref());
+        if sso_user.removed {
+            self.release_name(entry, &sso_user.owner);
         }
     }
 
@@ -55,7 +55,7 @@ impl State {
         entry: &mut Entry,
         users: Vec<User>,
         grants: Vec<GrantHistory>,
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("users", users.len(), limits::IMPORTED)?;
         within("grants", grants.len(), limits::IMPORTED)?;
         let labels = grants.iter().map(|grant| &*grant.label);

@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::UserKey;
-use crate::applying::{Applying, within};
+use crate::apply_helpers::{CommandStepResult, within};
 use crate::audit_log::Entry;
 use crate::command::{Account, USER_IDS};
 use crate::effects::CommandResult;
@@ -16,8 +16,8 @@ impl State {
     #[must_use]
     pub fn knows_user(&self, name: &str) -> bool {
         let is_theirs = |owner: &Option<String>| self.is_owned_by(owner.as_deref(), name);
-        self.person(name).is_some()
-            || self.staff_member(name).is_some()
+        self.sso_user(name).is_some()
+            || self.role_assignment_of(name).is_some()
             || self.grants_after("").any(|one| is_theirs(&one.owner))
             || self.credentials().any(|one| is_theirs(&one.owner))
     }
@@ -28,9 +28,9 @@ impl State {
         entry: &mut Entry,
         actor: &str,
         (from, to): (&str, &str),
-    ) -> Applying {
+    ) -> CommandStepResult {
         within("user", to.len(), limits::NAME_BYTES)?;
-        if !self.knows_user(from) || self.person(from).is_some_and(|person| person.removed) {
+        if !self.knows_user(from) || self.sso_user(from).is_some_and(|sso_user| sso_user.removed) {
             return Err(CommandResult::NotFound);
         }
         if self.knows_user(to) && !self.is_same_user(from, to) {
@@ -50,7 +50,7 @@ impl State {
         // Whether two spellings are one user depends on the SSO account, so that moves last.
         self.rename_credentials(entry, from, to);
         self.rename_role(entry, actor, from, to);
-        self.rename_person(entry, from, to);
+        self.rename_sso_user(entry, from, to);
         if self.version() < USER_IDS {
             self.rename_in_holds(entry, actor, from, to);
         }

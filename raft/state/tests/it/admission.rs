@@ -63,7 +63,7 @@ fn an_admitted_call_says_where_it_is_recorded() {
 }
 
 #[test]
-fn a_dead_grant_gets_401_and_one_deny_auth_never_an_intent() {
+fn an_inactive_grant_writes_one_deny_auth_record_and_no_intent() {
     type Make = fn(&mut World);
     let cases: [(&str, Unauthorised, Make); 3] = [
         ("revoked", Unauthorised::Revoked, |world| {
@@ -282,7 +282,7 @@ fn the_first_limit_in_order_denies_and_nothing_is_charged() {
 }
 
 #[test]
-fn an_amount_that_cannot_be_charged_fails_in_its_limits_place() {
+fn an_invalid_amount_is_denied_by_its_limit_in_policy_order() {
     let rows = vec![
         limit("a", Window::Hour, Scope::Grant, 1),
         limit("b", Window::Hour, Scope::Grant, limits::AMOUNT_MAX),
@@ -409,7 +409,7 @@ fn a_new_window_begins_at_zero_and_an_edit_resets_nothing() {
 }
 
 #[test]
-fn a_lowered_max_denies_even_what_costs_nothing() {
+fn a_lowered_max_denies_even_a_zero_charge() {
     let mut world = World::hourly(5);
     world.admit(1, vec![charge(0, 5)]);
     let rows = vec![limit("calls", Window::Hour, Scope::Grant, 4)];
@@ -423,7 +423,7 @@ fn a_lowered_max_denies_even_what_costs_nothing() {
 }
 
 #[test]
-fn a_policys_own_denial_is_recorded_in_its_words() {
+fn a_policy_denial_is_recorded_with_its_rule_and_message() {
     let cases = [
         (Cause::Default, "/default", Some("/default"), None, None),
         (Cause::Hidden, "/hide/post", Some("/hide"), None, None),
@@ -636,7 +636,7 @@ fn open_calls_of_a_grant_have_a_bound() {
 }
 
 #[test]
-fn an_intent_of_nothing_or_of_too_much_is_rejected() {
+fn an_empty_or_oversized_intent_is_rejected() {
     let mut world = World::hourly(9);
     let reject = |world: &mut World, elements| world.one(Command::Intent(intent(elements)));
     let empty = CommandResult::Rejected(Rejection::Empty);
@@ -668,7 +668,7 @@ fn argument_keys_beyond_the_limits_are_counted() {
 }
 
 #[test]
-fn a_list_passes_the_same_gates_and_is_counted_by_the_grant() {
+fn a_tool_list_gets_the_same_admission_checks_and_a_sequence_number() {
     let mut world = World::hourly(9);
     let list = List {
         grant: GRANT,

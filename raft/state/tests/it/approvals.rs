@@ -3,11 +3,11 @@
 use smallvec::smallvec;
 
 use tollbook_state::command::{
-    APPROVAL_TERMS, Command, Controls, ExactCall, Intent, Micros, OpenRule, PAYLOADS,
-    SERVER_OPTIONS, ServerPut, Staff, StaffRole, Status, TokenHash, ToolCommand, Upstream,
+    APPROVAL_TERMS, AdmissionControls, Command, DeferredRule, ExactCall, Intent, Micros, PAYLOADS,
+    RoleAssignment, SERVER_OPTIONS, ServerPut, StaffRole, Status, TokenHash, ToolCommand, Upstream,
     VaultCommand,
 };
-use tollbook_state::{ApprovalStatus, CommandResult, Denial, ElementResult, NotDecided};
+use tollbook_state::{ApprovalFailure, ApprovalStatus, CommandResult, Denial, ElementResult};
 
 use crate::vault;
 use crate::world::{HOUR, SECOND, SERVER, START, World, allow, call, intent, outcome, server_put};
@@ -18,8 +18,8 @@ fn office(version: u16) -> World {
     world.one(vault::key(1));
     world.set_key("key", 1);
     world.move_server("https://test.example/");
-    let staff = Staff {
-        person: "bob".into(),
+    let staff = RoleAssignment {
+        user: "bob".into(),
         role: StaffRole::Approver,
         token: TokenHash([3; 32]),
         expires: Micros(START + 24 * HOUR),
@@ -57,8 +57,8 @@ impl World {
     /// Makes call `id` under a rule whose approval requests last `hours`. Returns `None` if the
     /// call is admitted.
     fn attempt(&mut self, id: u8, arguments: u8, hours: u32) -> Option<Denial> {
-        let controls = Controls {
-            open: smallvec![OpenRule {
+        let controls = AdmissionControls {
+            open: smallvec![DeferredRule {
                 rule: 0,
                 indeterminate: false,
                 seen: smallvec![],
@@ -68,7 +68,7 @@ impl World {
                 digest: [arguments; 32],
                 parts: Vec::new(),
             }),
-            ..Controls::default()
+            ..AdmissionControls::default()
         };
         let intent = Intent {
             server_revision: self.state.server(&SERVER).unwrap().revision,
@@ -95,7 +95,7 @@ impl World {
 
     fn approve(&mut self, request: &str) {
         let decide = ToolCommand::Decide {
-            person: "bob".into(),
+            user: "bob".into(),
             request: request.into(),
             refusal: None,
         };
@@ -119,7 +119,7 @@ impl World {
 }
 
 #[test]
-fn an_approval_ends_with_any_change_of_what_it_rested_on() {
+fn an_approval_is_void_once_its_terms_change() {
     type Change = fn(&mut World);
     let changes: [(&str, bool, Change); 6] = [
         ("nothing", true, |_| {}),
@@ -130,8 +130,8 @@ fn an_approval_ends_with_any_change_of_what_it_rested_on() {
             world.move_server("https://test.example/");
         }),
         ("the approver's role", false, |world| {
-            let (actor, person) = ("admin".into(), "bob".into());
-            world.one(ToolCommand::RoleRemove { actor, person }.into());
+            let (actor, user) = ("admin".into(), "bob".into());
+            world.one(ToolCommand::RoleRemove { actor, user }.into());
         }),
         ("the role expires", false, |world| world.wait(25 * HOUR)),
     ];
@@ -191,8 +191,8 @@ fn only_a_call_that_provably_did_not_run_gives_its_approval_back() {
 fn an_auditor_needs_the_version_of_payloads_and_decides_nothing() {
     for version in [APPROVAL_TERMS, PAYLOADS] {
         let mut world = office(version);
-        let staff = Staff {
-            person: "ida".into(),
+        let staff = RoleAssignment {
+            user: "ida".into(),
             role: StaffRole::Auditor,
             token: TokenHash([4; 32]),
             expires: Micros(START + 24 * HOUR),
@@ -203,14 +203,14 @@ fn an_auditor_needs_the_version_of_payloads_and_decides_nothing() {
             replaces: None,
         };
         world.one(put.into());
-        let is_assigned = world.state.staff_member("ida").is_some();
+        let is_assigned = world.state.role_assignment_of("ida").is_some();
         assert_eq!(is_assigned, version == PAYLOADS);
         let decide = ToolCommand::Decide {
-            person: "ida".into(),
+            user: "ida".into(),
             request: world.request_for(1, 1),
             refusal: None,
         };
         let result = world.one(decide.into());
-        assert_eq!(result, CommandResult::NotDecided(NotDecided::NoRole));
+        assert_eq!(result, CommandResult::NotDecided(ApprovalFailure::NoRole));
     }
 }

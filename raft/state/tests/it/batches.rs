@@ -99,7 +99,7 @@ fn commands_encoded_one_by_one_make_the_same_batch() {
 }
 
 #[test]
-fn a_batch_of_another_version_is_named_so_and_its_proposer_told() {
+fn a_batch_with_an_unknown_encoding_version_is_rejected() {
     let mut world = World::hourly(9);
     let place = world.next_place();
     let mut bytes = batch(place, 1);
@@ -138,7 +138,7 @@ fn a_batch_that_does_not_decode_records_nothing_and_may_be_sent_again() {
 }
 
 #[test]
-fn a_batch_of_too_many_commands_or_of_no_number_is_rejected_whole() {
+fn a_batch_with_too_many_commands_or_sequence_zero_is_rejected() {
     let mut world = World::hourly(9);
     let place = world.next_place();
     let commands = vec![Command::Seal; limits::BATCH_COMMANDS + 1];

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 use tollbook_state::command::{
     ANNOTATIONS, AdminCommand, CHANGE_SETS, ChangeKind, ChangeSet, Command, ConsoleCommand,
-    GrantId, GrantPut, Micros, PlanOrigin, PolicyDigest, ProposedChange, ScopedRole, SecondPerson,
-    Staff, StaffRole, Ticket, TicketHolder, TokenHash, ToolCommand,
+    GrantId, GrantPut, Micros, PlanOrigin, PolicyDigest, ProposedChange, RoleAssignment,
+    ScopedRole, StaffRole, Ticket, TicketHolder, TokenHash, ToolCommand, TwoPersonMode,
 };
 use tollbook_state::{CommandResult, Rejection};
 
 use crate::world::{GRANT, HOUR, SERVER, START, World, allow, grant_put, intent, policy_put};
 
-pub(crate) fn role(person: &str, role: StaffRole, servers: &[&str]) -> ScopedRole {
-    let staff = Staff {
-        person: person.into(),
+pub(crate) fn role(user: &str, role: StaffRole, servers: &[&str]) -> ScopedRole {
+    let staff = RoleAssignment {
+        user: user.into(),
         role,
-        token: TokenHash([person.as_bytes()[0]; 32]),
+        token: TokenHash([user.as_bytes()[0]; 32]),
         expires: Micros(START + 1000 * HOUR),
     };
     let servers = servers.iter().copied().map(str::to_owned).collect();
@@ -58,10 +58,10 @@ pub(crate) fn rename(from: &str, to: &str) -> Command {
     AdminCommand::UserRename { actor, from, to }.into()
 }
 
-pub(crate) fn approve(person: &str, request: &str) -> Command {
-    let (person, request, reason) = (person.into(), request.into(), "ticket 7".into());
+pub(crate) fn approve(user: &str, request: &str) -> Command {
+    let (user, request, reason) = (user.into(), request.into(), "ticket 7".into());
     AdminCommand::Approve {
-        person,
+        user,
         request,
         reason,
     }
@@ -91,10 +91,10 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         is_used: false,
     };
     let policy = ProposedChange::Policy(policy_put(PolicyDigest([8; 32]), Vec::new()));
-    let strictest = ProposedChange::Setting("ann".into(), SecondPerson::Everything);
+    let strictest = ProposedChange::Setting("ann".into(), TwoPersonMode::Everything);
     let action = ProposedChange::Action("ann".into(), "read the recovery key".into());
     let reject = ToolCommand::Reject {
-        person: "bob".into(),
+        user: "bob".into(),
         request: "7f3k2m".into(),
         reason: "no".into(),
         message: "ask Ann".into(),
@@ -215,7 +215,7 @@ fn a_set_has_no_calls_decisions_or_sets_in_it() {
 }
 
 #[test]
-fn a_renamed_user_keeps_grants_and_role_and_takes_nobody_elses_name() {
+fn a_rename_keeps_grants_and_role_and_rejects_a_taken_name() {
     let mut world = World::of_version(CHANGE_SETS);
     world.one(assign(role("ann", StaffRole::Approver, &["chat"])));
     world.one(assign(role("bob", StaffRole::Reader, &[])));

@@ -40,7 +40,7 @@ fn a_clamp_of_more_than_a_second_is_recorded_once_where_it_begins() {
 }
 
 #[test]
-fn an_accepted_jump_says_who_accepted_it() {
+fn an_accepted_clock_jump_records_its_actor() {
     let mut world = World::hourly(9);
     let result = world.one(Command::ClockAccept {
         actor: "operator".into(),

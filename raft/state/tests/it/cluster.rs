@@ -349,7 +349,7 @@ fn steps() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn whatever_nodes_do_the_state_agrees_with_the_oracle(steps in vec(steps(), 1..60)) {
+    fn random_cluster_changes_match_the_oracle(steps in vec(steps(), 1..60)) {
         let mut pair = Pair::new();
         for step in steps {
             pair.step(step);

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use tollbook_state::command::{
     CONSOLE, ChangeKind, Command, ConsoleCommand, Micros, PolicyDigest, PolicyPut, ProposedChange,
-    SecondPerson, Ticket, TicketHolder, TokenHash,
+    Ticket, TicketHolder, TokenHash, TwoPersonMode,
 };
-use tollbook_state::{Bound, CommandResult, NotDecided, limits};
+use tollbook_state::{ApprovalFailure, Bound, CommandResult, limits};
 
 use crate::world::{DIGEST, GRANT, HOUR, START, World, policy_put};
 
@@ -23,7 +23,7 @@ fn propose(digest: u8, kind: ChangeKind) -> Command {
     .into()
 }
 
-fn force(setting: SecondPerson) -> Command {
+fn force(setting: TwoPersonMode) -> Command {
     ConsoleCommand::Force {
         actor: "admin".into(),
         setting,
@@ -42,10 +42,10 @@ fn ticket(hash: u8, holder: TicketHolder) -> Ticket {
 }
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
-    let never = ProposedChange::Setting("ann".into(), SecondPerson::Never);
-    let session = ticket(2, TicketHolder::Person("ann".into()));
+    let never = ProposedChange::Setting("ann".into(), TwoPersonMode::Never);
+    let session = ticket(2, TicketHolder::User("ann".into()));
     vec![
-        ("force", force(SecondPerson::Loosens)),
+        ("force", force(TwoPersonMode::Loosens)),
         (
             "propose_policy",
             propose(100, ChangeKind::Tightening(DIGEST)),
@@ -57,7 +57,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         (
             "decide_change",
             ConsoleCommand::Decide {
-                person: "bob".into(),
+                user: "bob".into(),
                 request: "a".into(),
                 refusal: Some("no".into()),
             }
@@ -95,12 +95,12 @@ pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn a_node_that_is_behind_gets_no_change_past_the_second_person() {
+fn a_lagging_node_cannot_bypass_two_person_approval() {
     let mut world = World::of_version(CONSOLE);
-    world.one(force(SecondPerson::Loosens));
+    world.one(force(TwoPersonMode::Loosens));
     assert_eq!(
         world.one(Command::PolicyPut(revision(100))),
-        CommandResult::NotDecided(NotDecided::Alone)
+        CommandResult::NotDecided(ApprovalFailure::Alone)
     );
     let both = world.run(
         [100, 101]

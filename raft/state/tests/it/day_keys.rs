@@ -113,7 +113,7 @@ fn the_first_key_stays_and_an_erased_day_gets_no_other() {
 }
 
 #[test]
-fn sealing_replaces_plaintext_and_does_not_revive_an_erased_key() {
+fn encrypting_replaces_plaintext_and_does_not_revive_an_erased_key() {
     let mut world = World::of_version(SEALED_DAY_KEYS);
     world.day_keys(3);
     world.run(vec![

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::world::{GRANT, HOUR, SERVER, World, allow, genesis, intent};
-use tollbook_state::command::{Clear, Command, DayKey, EVIDENCE, GrantId, PAYLOADS};
+use tollbook_state::command::{Command, DayKey, EVIDENCE, GrantId, PAYLOADS, PlaintextArgument};
 use tollbook_state::{CommandResult, Pruned, Rejection, State, StoredDayKey};
 
 const DAY: u32 = 20_781;
@@ -27,7 +27,7 @@ const fn put(changed: bool) -> CommandResult {
 }
 
 #[test]
-fn a_day_has_one_key_until_it_is_erased_for_good() {
+fn a_day_has_one_key_and_its_erasure_is_permanent() {
     let mut world = World::of_version(EVIDENCE);
     let records = world.records().len();
     assert_eq!(world.one(key_put(GRANT, 77)), put(true));
@@ -70,10 +70,10 @@ fn a_day_has_one_key_until_it_is_erased_for_good() {
 }
 
 #[test]
-fn values_that_the_policy_wants_shown_stand_in_their_own_calls_record() {
+fn plaintext_arguments_are_recorded_with_their_own_call() {
     let mut world = World::of_version(EVIDENCE);
     let (first, second) = (allow(1, vec![]), allow(2, vec![]));
-    let clear = |call, value: &str| Clear {
+    let clear = |call, value: &str| PlaintextArgument {
         call,
         path: "args.repo".into(),
         value: value.into(),
@@ -104,7 +104,7 @@ fn values_that_the_policy_wants_shown_stand_in_their_own_calls_record() {
 }
 
 #[test]
-fn a_census_tells_of_each_grant_that_has_had_records_once_a_day() {
+fn the_daily_census_covers_each_grant_with_new_records() {
     let mut world = World::of_version(EVIDENCE);
     world.admit(1, vec![]);
     assert!(
@@ -150,7 +150,7 @@ fn a_census_on_request_names_only_the_requested_grants() {
 }
 
 #[test]
-fn records_that_a_checkpoint_covers_may_go_and_ever_more_of_them() {
+fn pruning_needs_a_checkpoint_and_only_moves_forward() {
     let mut world = World::of_version(EVIDENCE);
     let prune = |before: u64, levels: &[usize]| Command::Prune {
         actor: "admin".into(),
@@ -202,7 +202,7 @@ fn records_that_a_checkpoint_covers_may_go_and_ever_more_of_them() {
 }
 
 #[test]
-fn changed_tools_and_readers_are_on_record() {
+fn tool_list_changes_and_audit_log_reads_are_recorded() {
     let mut world = World::of_version(EVIDENCE);
     let manifest = |tools, hash| Command::ManifestPut {
         server: SERVER,

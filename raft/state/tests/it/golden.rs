@@ -14,9 +14,10 @@ use crate::world::{
 use crate::{oauth, vault};
 use tollbook_state::codec::{decode_batch, encode_batch};
 use tollbook_state::command::{
-    Batch, BatchId, Cause, Clear, Command, CredentialId, DayKey, EVIDENCE, GrantRotate, HANDLES,
-    Handle, IntentFrom, LASTING, List, Micros, Outcome, Refused, Resealed, Scope, ServerOption,
-    ServerPut, Status, TokenHash, Transport, Upstream, VAULT, VaultCommand, Window,
+    Batch, BatchId, Cause, Command, CredentialId, DayKey, EVIDENCE, GARBAGE_COLLECTION,
+    GrantRotate, HANDLES, Handle, IntentFrom, List, Micros, Outcome, PlaintextArgument,
+    RejectionCounts, Resealed, Scope, ServerOption, ServerPut, Status, TokenHash, Transport,
+    Upstream, VAULT, VaultCommand, Window,
 };
 use tollbook_state::{Payload, Pruned, State, limits};
 
@@ -71,7 +72,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     let mut put = grant_put();
     put.not_before = Some(Micros(1));
     put.expires = Some(Micros(1 << 50));
-    let refused = Refused {
+    let refused = RejectionCounts {
         grants: vec![(GRANT, "denied".into(), 40)],
         strangers: vec![("192.0.2.0/24".into(), "unknown".into(), Some(GRANT), 3)],
     };
@@ -133,7 +134,7 @@ fn newest(actor: &str) -> impl Iterator<Item = (&'static str, Command)> + use<> 
 fn evidence(actor: &str) -> [(&'static str, Command); 7] {
     let (actor, grant, day) = (actor.to_owned(), GRANT, 20_781);
     let element = allow(3, vec![]);
-    let clear = Clear {
+    let clear = PlaintextArgument {
         call: element.call,
         path: "args.repo".to_owned(),
         value: "\"acme\"".to_owned(),
@@ -185,7 +186,7 @@ fn evidence(actor: &str) -> [(&'static str, Command); 7] {
     ]
 }
 
-/// The commands that `LASTING` introduced.
+/// The commands that `GARBAGE_COLLECTION` introduced.
 fn lasting(actor: &str) -> [(&'static str, Command); 4] {
     let element = allow(3, vec![charge(0, 1)]);
     let ended = Outcome {
@@ -344,7 +345,7 @@ fn servers(actor: &str) -> [(&'static str, Command); 4] {
                 actor: actor.to_owned(),
                 server: SERVER,
                 name: "files".to_owned(),
-                upstream: Upstream::Program {
+                upstream: Upstream::Stdio {
                     command: vec!["mcp-files".to_owned(), "/srv".to_owned()],
                     environment: vec![("KEY".to_owned(), "env:KEY".to_owned())],
                     writes: vec!["/srv".to_owned()],
@@ -616,7 +617,7 @@ fn vault_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
 }
 
 fn lasting_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
-    let mut world = World::of_version(LASTING);
+    let mut world = World::of_version(GARBAGE_COLLECTION);
     world.day_keys(limits::FORGET_ROWS + 1);
     world.admit(3, vec![charge(0, 1)]);
     world.one(Command::Seal);

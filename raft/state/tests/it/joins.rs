@@ -32,7 +32,7 @@ fn refused(result: &CommandResult) -> JoinRefusal {
 }
 
 #[test]
-fn a_token_opens_once_and_gives_the_next_id() {
+fn a_join_token_assigns_the_next_node_id_and_is_recorded() {
     let mut world = world();
     assert_eq!(ask(&mut world, 1, "n2"), CommandResult::Joined { node: 2 });
     let record = world.last();
@@ -53,7 +53,7 @@ fn a_token_opens_once_and_gives_the_next_id() {
 }
 
 #[test]
-fn the_same_join_again_gives_the_same_id_and_any_other_is_refused_and_recorded() {
+fn a_repeated_join_gets_the_same_id_and_other_reuse_is_rejected() {
     let mut world = world();
     ask(&mut world, 1, "n2");
     let records = world.records().len();
@@ -89,7 +89,7 @@ fn the_same_join_again_gives_the_same_id_and_any_other_is_refused_and_recorded()
 }
 
 #[test]
-fn each_refusal_has_its_reason() {
+fn each_rejected_join_has_a_specific_reason() {
     let mut world = world();
     assert_eq!(refused(&ask(&mut world, 2, "n2")), JoinRefusal::Unknown);
     let forged = Join {
@@ -132,7 +132,7 @@ fn each_refusal_has_its_reason() {
 }
 
 #[test]
-fn texts_that_no_node_has_are_rejected() {
+fn a_join_with_invalid_fields_is_rejected() {
     let mut world = world();
     let with = |change: Change| {
         let mut join = join(1, "n2");
@@ -171,7 +171,7 @@ fn texts_that_no_node_has_are_rejected() {
 }
 
 #[test]
-fn an_id_is_given_once_whoever_left() {
+fn node_ids_are_never_reused() {
     let mut world = world();
     world.membership(&members(&[1, 2, 9]));
     world.membership(&members(&[1]));

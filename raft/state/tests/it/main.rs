@@ -24,15 +24,15 @@ mod destinations;
 #[cfg(test)]
 mod evidence;
 #[cfg(test)]
-mod forgetting;
+mod gc;
 #[cfg(test)]
 mod golden;
 #[cfg(test)]
 mod handles;
 #[cfg(test)]
-mod hostile;
-#[cfg(test)]
 mod joins;
+#[cfg(test)]
+mod malformed_input;
 #[cfg(test)]
 mod model;
 #[cfg(test)]

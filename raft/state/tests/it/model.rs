@@ -784,7 +784,7 @@ proptest! {
     #![proptest_config(Config { cases: 200, ..Config::default() })]
 
     #[test]
-    fn whatever_happens_the_state_agrees_with_the_oracle(steps in vec(steps(), 1..60)) {
+    fn random_commands_match_the_oracle(steps in vec(steps(), 1..60)) {
         let mut pair = Pair::new();
         for step in steps {
             pair.step(step);

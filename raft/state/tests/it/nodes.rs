@@ -18,7 +18,7 @@ fn speaks(start: u64, speaks: u16) -> Command {
 }
 
 #[test]
-fn a_start_that_is_not_the_newest_is_refused_and_recorded_once_a_boot() {
+fn an_outdated_start_is_rejected_and_recorded_once_per_boot() {
     let mut world = World::hourly(9);
     assert_eq!(world.state.starts(2), None);
     let first = at(&mut world, 2, 7, node_start(5));
@@ -76,7 +76,7 @@ fn a_start_that_is_not_the_newest_is_refused_and_recorded_once_a_boot() {
 }
 
 #[test]
-fn starts_of_members_are_remembered_and_those_of_others_up_to_a_bound() {
+fn start_records_of_non_members_are_evicted_at_the_limit() {
     let mut world = World::hourly(9);
     world.membership(&members(&[1, 2]));
     at(&mut world, 1, 7, node_start(3));
@@ -99,7 +99,7 @@ fn starts_of_members_are_remembered_and_those_of_others_up_to_a_bound() {
 }
 
 #[test]
-fn who_was_a_member_and_is_none_is_remembered() {
+fn removed_members_are_remembered() {
     let mut world = World::hourly(9);
     world.membership(&members(&[1, 2, 3]));
     assert!(
@@ -156,7 +156,7 @@ fn a_change_of_role_or_key_is_a_change_of_membership() {
 }
 
 #[test]
-fn the_version_rises_when_every_member_speaks_it_and_never_falls() {
+fn the_version_rises_when_all_members_support_it_and_never_falls() {
     let mut world = World::hourly(9);
     let raise = |version| Command::Version { version };
     let stays = CommandResult::Put {
@@ -197,7 +197,7 @@ fn the_version_rises_when_every_member_speaks_it_and_never_falls() {
 }
 
 #[test]
-fn who_leads_is_recorded_when_that_changes() {
+fn a_change_of_leader_is_recorded() {
     let mut world = World::empty();
     world.entry(None, Payload::Blank);
     world.one(Command::Genesis(crate::world::genesis()));
@@ -228,7 +228,7 @@ fn who_leads_is_recorded_when_that_changes() {
 }
 
 #[test]
-fn a_recovery_begins_an_epoch_and_says_who_and_why() {
+fn a_recovery_starts_an_epoch_and_records_its_actor_and_reason() {
     let mut world = World::hourly(9);
     let recover = |reason: &str| Command::Recover {
         actor: "operator".into(),

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 
 use tollbook_state::command::{
     AuthorizationCode, Command, Connector, CredentialId, CredentialPut, CredentialVersion, GrantId,
-    Intent, OAUTH, OAuthCommand, Person, PersonPut, SignInEnd, SignInId, SignedIn, Subject, Terms,
-    TokenHash, TokenPair, VaultCommand,
+    Intent, OAUTH, OAuthCommand, SignInEnd, SignInId, SignInTerms, SignedIn, SsoUser, SsoUserPut,
+    Subject, TokenHash, TokenPair, VaultCommand,
 };
 use tollbook_state::{
     CommandResult, Micros, PROVIDER_TOKENS, State, Unauthorised, limits, server_tokens,
@@ -46,7 +46,7 @@ fn code(number: u8) -> AuthorizationCode {
     }
 }
 
-fn terms(number: u8) -> Terms {
+fn terms(number: u8) -> SignInTerms {
     let tokens = TokenPair {
         access: TokenHash([4; 32]),
         refresh: TokenHash([number; 32]),
@@ -54,7 +54,7 @@ fn terms(number: u8) -> Terms {
         until: Micros(START + HOUR),
         rules: 1,
     };
-    Terms {
+    SignInTerms {
         policy: grant_put().policy.unwrap(),
         tokens,
         ends: Micros(START + 2 * HOUR),
@@ -112,7 +112,7 @@ fn beginning() -> [(&'static str, OAuthCommand); 8] {
         issuer: "https://login.example".into(),
         id: "7".into(),
     };
-    let person = PersonPut {
+    let user = SsoUserPut {
         subject,
         groups: vec!["staff".into()],
         tokens: tokens(1, PROVIDER_TOKENS, 0),
@@ -127,7 +127,7 @@ fn beginning() -> [(&'static str, OAuthCommand); 8] {
     };
     [
         ("rules_put", rules("{}")),
-        ("person_put", OAuthCommand::PersonPut(person)),
+        ("person_put", OAuthCommand::SsoUserPut(user)),
         ("redeem", redeem(0)),
         (
             "refresh",
@@ -164,10 +164,10 @@ pub(crate) fn commands() -> BTreeMap<&'static str, Command> {
     let rest = [
         (
             "person_restore",
-            OAuthCommand::PersonRestore(Person {
+            OAuthCommand::SsoUserRestore(SsoUser {
                 owner: "bob".into(),
                 removed: true,
-                ..Person::default()
+                ..SsoUser::default()
             }),
         ),
         (
@@ -257,7 +257,7 @@ fn a_call_that_was_authenticated_before_its_sign_in_ended_is_not_admitted_after(
 }
 
 #[test]
-fn the_idlest_sign_in_makes_room_and_what_is_over_goes() {
+fn the_idlest_sign_in_is_evicted_and_expired_ones_are_deleted() {
     let mut world = world();
     for number in 1..=16 {
         world.run(vec![
@@ -319,7 +319,7 @@ fn one_node_has_the_lease_and_the_pauses_double_up_to_a_minute() {
 
 proptest! {
     #[test]
-    fn in_any_order_the_rows_are_the_state_and_a_removed_person_has_nothing(
+    fn in_any_order_the_state_reloads_and_a_removed_user_has_no_tokens(
         picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
     ) {
         let mut all: Vec<Command> = commands().into_values().collect();
@@ -330,7 +330,7 @@ proptest! {
             world.one(pick.get(&all).clone());
             let state = &world.state;
             prop_assert_eq!(&State::load(world.rows.clone().into_iter()).unwrap(), state);
-            if state.person("ann").is_none_or(|ann| ann.removed) {
+            if state.sso_user("ann").is_none_or(|ann| ann.removed) {
                 prop_assert_eq!(state.sign_ins().count() + state.credentials().count(), 0);
             }
         }

@@ -4,8 +4,8 @@ use crate::world::{
     DIGEST, GRANT, SERVER, World, allow, grant_put, intent, limit, policy_put, server_put,
 };
 use tollbook_state::command::{
-    Command, GrantId, GrantPut, Micros, OnChange, PolicyDigest, Refused, SERVER_OPTIONS, Scope,
-    ServerId, ServerOption, ServerPut, ToolCommand, Transport, Upstream, Window,
+    Command, GrantId, GrantPut, Micros, OnChange, PolicyDigest, RejectionCounts, SERVER_OPTIONS,
+    Scope, ServerId, ServerOption, ServerPut, ToolCommand, Transport, Upstream, Window,
 };
 use tollbook_state::{CommandResult, Rejection, limits};
 
@@ -53,7 +53,7 @@ fn a_change_made_on_an_old_revision_conflicts() {
 }
 
 #[test]
-fn what_changes_nothing_is_not_recorded() {
+fn a_command_that_changes_nothing_is_not_recorded() {
     let mut world = World::hourly(9);
     let before = world.records().len();
     let same = ServerPut {
@@ -143,7 +143,7 @@ fn revocation_is_final_and_safe_to_repeat() {
 }
 
 #[test]
-fn a_grant_points_at_what_is_there() {
+fn a_grant_needs_an_existing_server_and_policy() {
     let mut world = World::hourly(9);
     let grant = GrantId(*b"grant0000002");
     let nowhere = GrantPut {
@@ -260,7 +260,7 @@ fn texts_and_tables_over_their_limits_are_rejected() {
 }
 
 #[test]
-fn what_changed_is_named_once() {
+fn each_changed_object_is_reported_once() {
     let mut world = World::hourly(9);
     let place = world.next_place();
     let commands = vec![
@@ -290,10 +290,10 @@ fn what_changed_is_named_once() {
 }
 
 #[test]
-fn counted_refusals_become_one_record_each() {
+fn each_count_of_rejected_requests_becomes_one_record() {
     let mut world = World::hourly(9);
     let stranger = GrantId(*b"nobody000000");
-    let result = world.one(Command::Refused(Refused {
+    let result = world.one(Command::Refused(RejectionCounts {
         grants: vec![(GRANT, "denied".into(), 40), (stranger, "denied".into(), 2)],
         strangers: vec![
             ("192.0.2.0/24".into(), "revoked".into(), Some(GRANT), 3),

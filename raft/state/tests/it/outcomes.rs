@@ -3,11 +3,11 @@
 use crate::world::{
     HOUR, RECORDED, SECOND, World, allow, call, charge, intent, node_start, outcome, outcome_cause,
 };
-use tollbook_state::command::{Command, LASTING, Micros, PROGRAMS, Status};
+use tollbook_state::command::{Command, GARBAGE_COLLECTION, Micros, STDIO_SERVERS, Status};
 use tollbook_state::{CommandResult, limits};
 
 #[test]
-fn an_outcome_keeps_the_quota_whatever_the_upstream_said() {
+fn a_call_that_may_have_reached_the_server_is_not_refunded() {
     let kept = [
         (Status::Ok, "ok"),
         (Status::ToolError, "tool_error"),
@@ -33,7 +33,7 @@ fn an_outcome_keeps_the_quota_whatever_the_upstream_said() {
 }
 
 #[test]
-fn what_never_reached_the_upstream_gives_its_reservation_back() {
+fn a_call_that_never_reached_the_server_is_refunded() {
     for status in [Status::NotSent, Status::UpstreamDown] {
         let mut world = World::hourly(5);
         let call = world.admit(1, vec![charge(0, 5)]);
@@ -67,7 +67,7 @@ fn a_refund_goes_to_the_window_that_was_charged() {
 }
 
 #[test]
-fn a_refund_to_a_window_long_past_finds_nothing_and_breaks_nothing() {
+fn a_refund_to_a_deleted_counter_has_no_effect() {
     let mut world = World::hourly(3);
     let early = world.admit(1, vec![charge(0, 2)]);
     world.wait(3 * HOUR);
@@ -100,7 +100,7 @@ fn a_call_has_one_outcome() {
 }
 
 #[test]
-fn an_outcome_of_a_call_nobody_admitted_is_refused() {
+fn an_outcome_for_an_unknown_call_is_rejected() {
     let mut world = World::hourly(9);
     let before = world.records().len();
     assert_eq!(
@@ -143,7 +143,7 @@ fn a_settled_call_takes_one_late_outcome_that_refunds_nothing() {
 }
 
 #[test]
-fn unknown_after_unknown_says_nothing() {
+fn a_second_unknown_outcome_is_not_recorded() {
     let mut world = World::hourly(1);
     let call = world.admit(1, vec![]);
     world.one(outcome(call, Status::Unknown, false));
@@ -157,7 +157,7 @@ fn unknown_after_unknown_says_nothing() {
 
 /// An older binary would not remember the detached call, so its state would diverge.
 #[test]
-fn what_a_server_delivers_after_all_is_recorded_once_all_members_know_of_it() {
+fn a_detached_call_gets_a_late_outcome_only_in_newer_clusters() {
     let detached = |world: &mut World| {
         let call = world.admit(1, vec![]);
         world.one(outcome(call, Status::Detached, false));
@@ -168,16 +168,16 @@ fn what_a_server_delivers_after_all_is_recorded_once_all_members_know_of_it() {
         world.one(outcome(call, Status::Ok, false))
     };
     assert_eq!(
-        detached(&mut World::of_version(PROGRAMS - 1)),
+        detached(&mut World::of_version(STDIO_SERVERS - 1)),
         CommandResult::NotOpen
     );
-    let mut world = World::of_version(PROGRAMS);
+    let mut world = World::of_version(STDIO_SERVERS);
     assert!(RECORDED(&detached(&mut world)));
     assert_eq!(world.last()["late"], true);
 }
 
 #[test]
-fn settling_spares_what_was_admitted_at_its_edge() {
+fn settling_skips_a_call_admitted_exactly_at_the_cutoff() {
     let mut world = World::hourly(9);
     let old = world.admit(1, vec![]);
     let new = world.admit(2, vec![]);
@@ -328,8 +328,8 @@ fn two_commands_of_one_entry_see_each_other() {
 }
 
 #[test]
-fn an_outcome_says_what_made_it_so_from_a_version_on() {
-    let mut world = World::of_version(LASTING);
+fn an_outcome_records_its_cause() {
+    let mut world = World::of_version(GARBAGE_COLLECTION);
     let one = world.admit(1, vec![]);
     assert!(RECORDED(&world.one(outcome_cause(one, "reply_too_large"))));
     assert_eq!(world.last()["cause"], "reply_too_large");
@@ -345,5 +345,5 @@ fn an_outcome_says_what_made_it_so_from_a_version_on() {
         (&late["cause"], &late["late"]),
         (&"no_answer".into(), &true.into())
     );
-    assert_eq!(outcome_cause(one, "").version(), LASTING);
+    assert_eq!(outcome_cause(one, "").version(), GARBAGE_COLLECTION);
 }

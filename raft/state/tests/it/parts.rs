@@ -138,7 +138,7 @@ pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))>
 }
 
 #[test]
-fn a_refused_change_leaves_nothing() {
+fn a_rejected_change_has_no_effect() {
     let mut world = world();
     world.one(add(part(1, 1), "mail"));
     let (before, records) = (world.state.configuration_digest(), world.records());
@@ -280,7 +280,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn in_any_order_no_server_or_prefix_is_there_twice_and_revoking_ends_all(
+    fn servers_and_prefixes_stay_unique_and_revocation_covers_all_parts(
         steps in prop::collection::vec((0..5_u8, 0..8_u8, 0..4_u8), 1..24),
     ) {
         let mut world = world();

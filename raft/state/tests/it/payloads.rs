@@ -9,10 +9,11 @@ use tollbook_audit::limits::PAYLOAD_BYTES_MAX;
 use tollbook_audit::record::PayloadRef;
 use tollbook_state::codec::encode_batch;
 use tollbook_state::command::{
-    Batch, CaptureSetting, Captured, Cause, Ciphertext, Command, Controls, Element, Handle,
-    Inspected, IntentField, LASTING, NotCaptured, OutcomeField, PAYLOADS, Status,
+    AdmissionControls, Batch, CaptureSetting, Captured, Cause, Ciphertext, Command, Element,
+    GARBAGE_COLLECTION, Handle, InspectionSummary, IntentField, NotCaptured, OutcomeField,
+    PAYLOADS, Status,
 };
-use tollbook_state::{CommandResult, GATE_ACTOR, PayloadWrite, Rejection};
+use tollbook_state::{CommandResult, GATEWAY_ACTOR, PayloadWrite, Rejection};
 
 use crate::world::{GRANT, HOUR, World, allow, call, deny, ended, intent};
 
@@ -53,14 +54,14 @@ fn outcome_fields() -> [OutcomeField; 4] {
         OutcomeField::Cause("reply_too_large".into()),
         OutcomeField::Asks(Handle([7; 16])),
         OutcomeField::Credentials(vec![("key".into(), 2)]),
-        OutcomeField::Inspected(Inspected::default()),
+        OutcomeField::Inspected(InspectionSummary::default()),
     ]
 }
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let denied = deny(2, Cause::NotCaptured(NotCaptured::TooLarge));
     let fields = vec![
-        IntentField::Controls(vec![Controls::default(); 2]),
+        IntentField::Controls(vec![AdmissionControls::default(); 2]),
         IntentField::Payload(call(1), stored(b"ciphertext")),
         IntentField::Payload(call(2), Captured::Missing(NotCaptured::TooLarge)),
     ];
@@ -177,8 +178,8 @@ fn an_older_cluster_rejects_a_payload_instead_of_dropping_it() {
         Command::Intent(one())
     );
     assert_eq!(
-        Command::intent(LASTING, one().into(), vec![]).version(),
-        LASTING
+        Command::intent(GARBAGE_COLLECTION, one().into(), vec![]).version(),
+        GARBAGE_COLLECTION
     );
     let fields = vec![IntentField::Payload(call(1), stored(b"x"))];
     let command = Command::intent(PAYLOADS - 1, one().into(), fields);
@@ -212,7 +213,7 @@ fn the_gateway_sets_only_the_first_setting_and_expires_no_payload_with_it() {
         ..CaptureSetting::OFF
     };
     let by_gateway = || Command::CapturePut {
-        actor: GATE_ACTOR.into(),
+        actor: GATEWAY_ACTOR.into(),
         setting: short,
     };
     for (earlier, expected) in [

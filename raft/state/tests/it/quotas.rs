@@ -75,7 +75,7 @@ fn a_month_is_as_long_as_the_calendar_says_leap_years_too() {
 }
 
 #[test]
-fn a_stamp_from_before_the_edge_counts_in_the_window_after_it() {
+fn a_late_timestamp_does_not_reopen_an_ended_window() {
     let mut world = World::hourly(1);
     world.admit(1, vec![charge(0, 1)]);
     set_clock(&mut world, START + HOUR);
@@ -88,7 +88,7 @@ fn a_stamp_from_before_the_edge_counts_in_the_window_after_it() {
 }
 
 #[test]
-fn one_counter_in_two_windows_is_two_that_both_hold() {
+fn one_counter_name_in_two_windows_enforces_both_limits() {
     let rows = vec![
         limit("n", Window::Minute, Scope::Grant, 1),
         limit("n", Window::Month, Scope::Grant, 2),
@@ -152,7 +152,7 @@ fn take_over(world: &mut World, counters: Vec<Counter>) -> CommandResult {
 }
 
 #[test]
-fn what_another_log_has_used_counts_and_no_counter_goes_down() {
+fn imported_usage_counts_and_never_lowers_a_counter() {
     let mut world = at_version_2(9);
     let taken = take_over(&mut world, vec![counter("calls", 7)]);
     assert!(matches!(taken, CommandResult::Recorded { count: 1, .. }));
@@ -167,7 +167,7 @@ fn what_another_log_has_used_counts_and_no_counter_goes_down() {
 }
 
 #[test]
-fn counters_that_no_state_holds_are_not_taken_over() {
+fn invalid_counters_are_not_imported() {
     let mut world = at_version_2(9);
     let long = "x".repeat(limits::COUNTER_BYTES + 1);
     let many = vec![counter("calls", 1); limits::COUNTERS_PUT + 1];

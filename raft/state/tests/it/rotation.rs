@@ -71,7 +71,7 @@ fn a_change_made_on_another_revision_conflicts_and_changes_nothing() {
 }
 
 #[test]
-fn a_policy_that_must_be_new_is_new() {
+fn creating_a_policy_expects_revision_zero() {
     let mut world = World::hourly(9);
     let named = |name: &str, expected| {
         Command::PolicyPut(PolicyPut {
@@ -86,7 +86,7 @@ fn a_policy_that_must_be_new_is_new() {
 }
 
 #[test]
-fn what_is_done_already_is_no_conflict() {
+fn repeating_an_applied_change_is_not_a_conflict() {
     let mut world = World::hourly(9);
     let same = PolicyPut {
         expected: Some(7),
@@ -132,7 +132,7 @@ fn no_two_grants_that_are_not_revoked_share_a_label() {
 }
 
 #[test]
-fn a_label_on_another_server_is_the_same_label() {
+fn grant_labels_are_unique_across_servers() {
     let mut world = World::hourly(9);
     let server = tollbook_state::command::ServerId([8; 16]);
     world.one(Command::ServerPut(ServerPut {
@@ -150,7 +150,7 @@ fn a_label_on_another_server_is_the_same_label() {
 }
 
 #[test]
-fn a_former_token_is_valid_until_its_time_by_the_log() {
+fn a_former_token_is_valid_until_its_overlap_ends() {
     let mut world = World::hourly(9);
     let until = world.clock + HOUR;
     assert_eq!(world.one(rotate(1, until, Some(1))), put(2, true));
@@ -193,7 +193,7 @@ fn a_second_rotation_ends_the_older_token_and_revocation_ends_all() {
 }
 
 #[test]
-fn a_change_of_a_grant_keeps_its_tokens_and_a_put_token_is_the_only_one() {
+fn updating_a_grant_keeps_its_tokens_unless_it_sets_a_new_one() {
     let mut world = World::hourly(9);
     let until = world.clock + HOUR;
     world.one(rotate(1, until, None));
@@ -212,7 +212,7 @@ fn a_change_of_a_grant_keeps_its_tokens_and_a_put_token_is_the_only_one() {
 }
 
 #[test]
-fn a_rotation_is_bounded_and_of_a_grant_that_is_there() {
+fn a_rotation_needs_an_existing_grant_and_a_bounded_overlap() {
     let mut world = World::hourly(9);
     let far = world.clock + 1 + limits::TOKEN_OVERLAP_US;
     let expires = CommandResult::Rejected(Rejection::Expires);
@@ -223,7 +223,7 @@ fn a_rotation_is_bounded_and_of_a_grant_that_is_there() {
         "a microsecond later"
     );
     assert_eq!(world.one(rotate(2, u64::MAX, None)), expires);
-    let nobody = GrantRotate {
+    let unknown = GrantRotate {
         actor: "admin".into(),
         grant: GrantId(*b"nobody000000"),
         token: TokenHash([1; 32]),
@@ -231,12 +231,12 @@ fn a_rotation_is_bounded_and_of_a_grant_that_is_there() {
         expected: None,
     };
     assert_eq!(
-        world.one(Command::GrantRotate(nobody.clone())),
+        world.one(Command::GrantRotate(unknown.clone())),
         CommandResult::NotFound
     );
     let long = GrantRotate {
         actor: "x".repeat(129),
-        ..nobody
+        ..unknown
     };
     let (what, limit) = ("actor", 128);
     let too = CommandResult::Rejected(Rejection::TooLarge { what, limit });

@@ -71,7 +71,7 @@ fn an_idle_hour_adds_no_record() {
 }
 
 #[test]
-fn from_version_two_on_the_states_digest_stands_before_each_seal() {
+fn the_state_digest_is_recorded_before_each_seal_from_version_2() {
     let mut world = World::digesting();
     for round in 0..2 {
         let results = world.run(vec![
@@ -93,7 +93,7 @@ fn from_version_two_on_the_states_digest_stands_before_each_seal() {
 /// If one node loses a counter, no record differs until it admits a call that the others deny. The
 /// state digest exposes the divergence at the next checkpoint.
 #[test]
-fn a_state_that_is_another_seals_another_root() {
+fn a_diverged_state_produces_a_different_root_hash() {
     for (mut world, found) in [(World::hourly(9), false), (World::digesting(), true)] {
         world.admit(1, vec![charge(0, 4)]);
         let mut rows = world.rows.clone();

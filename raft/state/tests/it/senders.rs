@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use tollbook_state::command::{
-    Command, IntentField, SENDERS, SenderBinding, SenderCommand, SenderEvidence, SignInId, Terms,
-    TokenHash, TokenPair, UsedProof,
+    Command, IntentField, SENDERS, SenderBinding, SenderCommand, SenderEvidence, SignInId,
+    SignInTerms, TokenHash, TokenPair, UsedProof,
 };
 use tollbook_state::{CommandResult, Micros};
 
@@ -55,7 +55,7 @@ fn redeem() -> Command {
         id: SignInId(*b"S1gn1n000001"),
         proof: TokenHash([5; 32]),
         grant: GRANT,
-        terms: Terms {
+        terms: SignInTerms {
             policy: "p".into(),
             tokens,
             ends: Micros(6),

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use tollbook_state::CommandResult;
 use tollbook_state::command::{
-    Command, IntentField, PolicyDigest, SHADOWS, ShadowCommand, ShadowRule, ShadowRuling,
+    Command, IntentField, PolicyDigest, SHADOWS, ShadowCommand, ShadowRule, ShadowRuling, USER_IDS,
 };
 
 use crate::world::{World, allow, call, intent, policy_put};
@@ -113,4 +113,14 @@ fn a_shadow_needs_its_policy_and_ends_when_it_becomes_active() {
     world.one(Command::PolicyPut(policy_put(SHADOW, Vec::new())));
     assert!(world.state.shadow("p").is_none());
     assert_eq!(world.last()["action"], "shadow_remove");
+}
+
+#[test]
+fn a_new_shadow_makes_a_plan_stale_once_files_can_describe_shadows() {
+    for (version, is_stale) in [(SHADOWS, false), (USER_IDS, true)] {
+        let mut world = World::of_version(version);
+        let before = world.state.configuration_digest();
+        world.one(put("p"));
+        assert_eq!(world.state.configuration_digest() != before, is_stale);
+    }
 }

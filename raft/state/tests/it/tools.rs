@@ -7,9 +7,9 @@ use std::ops::Range;
 use smallvec::smallvec;
 
 use tollbook_state::command::{
-    Account, Cause, Command, Controls, Definition, Element, ExactCall, Handle, Inspected,
-    Inventory, Listing, Micros, OnChange, OpenRule, Outcome, Removal, Staff, StaffRole, Status,
-    TOOL_CONTROL, TaskOrigin, TokenHash, ToolCommand,
+    Account, AdmissionControls, Cause, Command, DeferredRule, Definition, Element, ExactCall,
+    FilteringExtent, Handle, InspectionSummary, Inventory, Listing, Micros, OnChange, Outcome,
+    RoleAssignment, StaffRole, Status, TOOL_CONTROL, TaskOrigin, TokenHash, ToolCommand,
 };
 use tollbook_state::{Bound, CommandResult, ToolState, limits};
 
@@ -41,24 +41,24 @@ pub(crate) fn hold() -> Command {
     ToolCommand::ServerPut(put, OnChange::Hold).into()
 }
 
-fn controlled(elements: Vec<Element>, controls: Vec<Controls>) -> Command {
+fn controlled(elements: Vec<Element>, controls: Vec<AdmissionControls>) -> Command {
     Command::IntentControlled(intent(elements).into(), None, controls)
 }
 
-pub(crate) fn one(id: u8, controls: Controls) -> Command {
+pub(crate) fn one(id: u8, controls: AdmissionControls) -> Command {
     controlled(vec![allow(id, vec![])], vec![controls])
 }
 
-pub(crate) fn labelled() -> Controls {
-    Controls {
+pub(crate) fn labelled() -> AdmissionControls {
+    AdmissionControls {
         labels: smallvec!["public".into()],
-        ..Controls::default()
+        ..AdmissionControls::default()
     }
 }
 
-fn after_reading(ask: Option<(u32, u8)>, digest: Option<u8>) -> Controls {
-    Controls {
-        open: smallvec![OpenRule {
+fn after_reading(ask: Option<(u32, u8)>, digest: Option<u8>) -> AdmissionControls {
+    AdmissionControls {
+        open: smallvec![DeferredRule {
             rule: 0,
             indeterminate: false,
             seen: smallvec![("public".into(), 1)],
@@ -68,15 +68,15 @@ fn after_reading(ask: Option<(u32, u8)>, digest: Option<u8>) -> Controls {
             digest: [byte; 32],
             parts: Vec::new(),
         }),
-        ..Controls::default()
+        ..AdmissionControls::default()
     }
 }
 
 fn brought(id: u8, status: Status, text_bytes: u64) -> Command {
-    let inspected = Inspected {
+    let inspected = InspectionSummary {
         labels: labelled().labels,
         text_bytes,
-        removal: Some(Removal::Redacted),
+        removal: Some(FilteringExtent::Redacted),
         finds: vec![("/tools/*/results/0".into(), 1)],
         delivered: Some([4; 32]),
     };
@@ -109,7 +109,7 @@ impl World {
 
     fn seen(&self) -> u64 {
         self.state
-            .seen_by(&self.account(), self.state.now())
+            .label_totals(&self.account(), self.state.now())
             .iter()
             .map(|(_, sum)| sum)
             .sum()
@@ -118,8 +118,8 @@ impl World {
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let (actor, ann) = (|| "admin".to_owned(), || Account::Owner("nobody".into()));
-    let staff = Staff {
-        person: "bob".into(),
+    let staff = RoleAssignment {
+        user: "bob".into(),
         role: StaffRole::Approver,
         token: TokenHash([3; 32]),
         expires: Micros(START + HOUR),
@@ -150,13 +150,13 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
             "role_remove",
             ToolCommand::RoleRemove {
                 actor: actor(),
-                person: "eve".into(),
+                user: "eve".into(),
             },
         ),
         (
             "decide",
             ToolCommand::Decide {
-                person: "bob".into(),
+                user: "bob".into(),
                 request: "7f3k2m".into(),
                 refusal: Some("no".into()),
             },
@@ -246,7 +246,7 @@ fn a_call_that_was_decided_before_its_tool_changed_is_stale() {
 }
 
 #[test]
-fn a_list_without_end_does_not_stay_the_first() {
+fn an_endless_first_tool_list_stops_being_trusted() {
     let mut world = World::of_version(TOOL_CONTROL);
     world.run(vec![hold(), listed("a", 1, false), listed("b", 2, false)]);
     world.wait(limits::FIRST_LIST_US * 2);
@@ -258,7 +258,7 @@ fn a_list_without_end_does_not_stay_the_first() {
 }
 
 #[test]
-fn a_call_that_was_never_sent_gives_back_its_own_1_and_no_other() {
+fn an_unsent_call_refunds_only_its_own_label_count() {
     let mut world = World::of_version(TOOL_CONTROL);
     world.run(vec![one(1, labelled()), one(2, labelled())]);
     world.wait(HOUR);
@@ -288,9 +288,9 @@ fn an_owner_with_256_labels_gets_no_further_one_until_they_run_out() {
         let labels = labels.map(|number| format!("l{number}").into()).collect();
         one(
             id,
-            Controls {
+            AdmissionControls {
                 labels,
-                ..Controls::default()
+                ..AdmissionControls::default()
             },
         )
     };
@@ -312,7 +312,7 @@ fn an_owner_with_256_labels_gets_no_further_one_until_they_run_out() {
 }
 
 #[test]
-fn a_read_counts_for_the_calls_behind_it_in_its_batch() {
+fn a_labelled_call_counts_for_later_calls_in_its_batch() {
     let mut world = World::of_version(TOOL_CONTROL);
     for (ask, reason) in [(None, None), (Some((60, 1)), Some("batch"))] {
         world.one(controlled(
@@ -325,7 +325,7 @@ fn a_read_counts_for_the_calls_behind_it_in_its_batch() {
 }
 
 #[test]
-fn a_grant_has_32_requests_waiting_and_they_go_when_their_time_is_over() {
+fn a_grant_has_at_most_32_pending_requests_and_they_expire() {
     let mut world = World::of_version(TOOL_CONTROL);
     world.one(one(100, labelled()));
     assert_eq!(
@@ -349,7 +349,7 @@ fn a_grant_has_32_requests_waiting_and_they_go_when_their_time_is_over() {
 #[test]
 fn labels_and_open_rules_keep_their_bytes() {
     let long = "a-label-of-thirty-two-characters";
-    let controls = Controls {
+    let controls = AdmissionControls {
         labels: smallvec!["a".into(), "b".into(), long.into()],
         ..after_reading(Some((60, 2)), None)
     };

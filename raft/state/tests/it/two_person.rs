@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use serde::de::DeserializeOwned;
 
 use tollbook_state::command::{
-    AdminCommand, Command, ConsoleCommand, ExportCommand, OAuthCommand, PartCommand,
-    ProposedChange, SecondPerson, SenderCommand, ShadowCommand, StaffRole, ToolCommand, USER_IDS,
+    Account, AdminCommand, Command, ConsoleCommand, ExportCommand, OAuthCommand, PartCommand,
+    ProposedChange, SenderCommand, ShadowCommand, StaffRole, ToolCommand, TwoPersonMode, USER_IDS,
     UserCommand, VaultCommand,
 };
-use tollbook_state::{ApprovalStatus, CommandResult, NotDecided};
+use tollbook_state::{ApprovalFailure, ApprovalStatus, CommandResult};
 
 use crate::change_sets::{approve, assign, new_grant, propose, rename, role, set};
 use crate::golden::all_commands;
@@ -23,14 +23,14 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Outcome OutcomeCause OutcomeAsks OutcomeSent OutcomeInspected OutcomeWith List Refused
     HandlesPut DayKeyPut ManifestPut Access Census CensusOf Baseline Settle Seal Genesis NodeStart
     NodeStop Version Join ClockAccept Recover Vault.KeyPut Vault.Reseal Vault.Forget
-    OAuth.PersonPut OAuth.CodePut OAuth.Redeem OAuth.Refresh OAuth.End OAuth.Connect OAuth.Lease
+    OAuth.SsoUserPut OAuth.CodePut OAuth.Redeem OAuth.Refresh OAuth.End OAuth.Connect OAuth.Lease
     OAuth.Renewed OAuth.RenewalFailed OAuth.SignedOut Tools.Listed Tools.ListedTo Tools.TaskPut
     Tools.Seen Tools.Decide Tools.Reject Console.Decide Console.TicketUse Console.Propose
     Admin.SsoRole Admin.Approve Export.Delivered Export.PruneExpired Parts.SsoServers
     Sender.Redeem Sender.UseProof SealedKeysPut User.Import User.ImportDone";
 const BREAK_GLASS: &str = "Console.Force";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
-    PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.PersonRestore
+    PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.SsoUserRestore
     OAuth.OwnerAllow OAuth.ConnectorPut Tools.ServerPut Tools.Accept Tools.AcceptDefinitions
     Tools.RolePut Tools.Review Tools.InventoryRestore Tools.SumsRestore Tools.VariantsRestore
     Vault.RecoveryShown Console.TicketPut Admin.RoleAssign Admin.UserRename Admin.ToolsPin
@@ -50,10 +50,10 @@ fn strict() -> World {
         assign(role("cat", StaffRole::Approver, &[])),
         propose(
             "",
-            ProposedChange::Setting("root".into(), SecondPerson::Everything),
+            ProposedChange::Setting("root".into(), TwoPersonMode::Everything),
         ),
     ]);
-    assert_eq!(world.state.second_person(), SecondPerson::Everything);
+    assert_eq!(world.state.two_person(), TwoPersonMode::Everything);
     world
 }
 
@@ -124,7 +124,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
         }
         let (mut world, variant) = (strict(), variant_of(&command));
         let (before, records) = (world.state.configuration_digest(), world.of_kind("admin"));
-        let is_refused = world.one(command) == CommandResult::NotDecided(NotDecided::Alone);
+        let is_refused = world.one(command) == CommandResult::NotDecided(ApprovalFailure::Alone);
         let waits = WAIT.split_whitespace().any(|one| one == variant);
         assert_eq!(is_refused, waits, "{name}");
         if waits {
@@ -138,8 +138,8 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
     assert_eq!(tried, all, "each command needs an example");
 }
 
-fn decide(world: &mut World, person: &str, id: &str) -> Result<(), NotDecided> {
-    let result = world.one(approve(person, id));
+fn decide(world: &mut World, user: &str, id: &str) -> Result<(), ApprovalFailure> {
+    let result = world.one(approve(user, id));
     if let CommandResult::NotDecided(why) = result {
         return Err(why);
     }
@@ -151,18 +151,24 @@ fn decide(world: &mut World, person: &str, id: &str) -> Result<(), NotDecided> {
 }
 
 #[test]
-fn one_approval_of_another_person_applies_a_set_once() {
+fn one_approval_by_another_user_applies_a_set_once() {
     let mut world = strict();
     world.one(propose(
         "a",
         set("root", None, &[new_grant(1), new_grant(2)]),
     ));
-    assert_eq!(decide(&mut world, "ROOT", "a"), Err(NotDecided::Author));
-    assert_eq!(decide(&mut world, "eve", "a"), Err(NotDecided::NoRole));
+    assert_eq!(
+        decide(&mut world, "ROOT", "a"),
+        Err(ApprovalFailure::Author)
+    );
+    assert_eq!(decide(&mut world, "eve", "a"), Err(ApprovalFailure::NoRole));
     assert_eq!(world.state.grants().count(), 1);
     assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
     assert_eq!(world.state.grants().count(), 3);
-    assert_eq!(decide(&mut world, "cat", "a"), Err(NotDecided::Outdated));
+    assert_eq!(
+        decide(&mut world, "cat", "a"),
+        Err(ApprovalFailure::Outdated)
+    );
 }
 
 #[test]
@@ -175,7 +181,7 @@ fn admin_token_needs_two_different_approvers() {
     assert_eq!(decide(&mut world, "bob", "n"), Ok(()));
     world.one(propose("a", set(&author, None, &[new_grant(1)])));
     assert_eq!(decide(&mut world, "root", "a"), Ok(()));
-    assert_eq!(decide(&mut world, "Root", "a"), Err(NotDecided::Twice));
+    assert_eq!(decide(&mut world, "Root", "a"), Err(ApprovalFailure::Twice));
     assert_eq!(world.state.grants().count(), 1);
     assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
     assert_eq!(world.state.grants().count(), 2);
@@ -188,17 +194,23 @@ fn a_plan_is_void_once_the_configuration_has_changed() {
     world.one(propose("a", set("root", basis, &[new_grant(1)])));
     world.one(propose("b", set("cat", basis, &[new_grant(2)])));
     assert_eq!(decide(&mut world, "bob", "b"), Ok(()));
-    assert_eq!(decide(&mut world, "bob", "a"), Err(NotDecided::Outdated));
+    assert_eq!(
+        decide(&mut world, "bob", "a"),
+        Err(ApprovalFailure::Outdated)
+    );
     assert!(world.state.grant_by_label("new-1").is_none());
 }
 
 #[test]
-fn a_new_name_does_not_make_an_author_a_second_person() {
+fn a_renamed_author_cannot_approve_their_own_change() {
     let mut world = strict();
     world.one(propose("a", set("root", None, &[new_grant(1)])));
     world.one(propose("b", set("root", None, &[rename("root", "ruth")])));
     assert_eq!(decide(&mut world, "bob", "b"), Ok(()));
-    assert_eq!(decide(&mut world, "ruth", "a"), Err(NotDecided::Outdated));
+    assert_eq!(
+        decide(&mut world, "ruth", "a"),
+        Err(ApprovalFailure::Outdated)
+    );
 }
 
 #[test]
@@ -227,7 +239,10 @@ fn an_approver_for_some_servers_approves_no_change() {
     world.one(propose("a", set("root", None, &[limited])));
     assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
     world.one(propose("b", set("root", None, &[new_grant(1)])));
-    assert_eq!(decide(&mut world, "dan", "b"), Err(NotDecided::Limited));
+    assert_eq!(
+        decide(&mut world, "dan", "b"),
+        Err(ApprovalFailure::Limited)
+    );
 }
 
 #[test]
@@ -240,6 +255,37 @@ fn offboarding_ends_the_pending_changes_by_and_for_the_user() {
         world.one(Command::Vault(VaultCommand::OwnerRemove { actor, owner }));
     }
     for id in ["for", "by"] {
-        assert_eq!(decide(&mut world, "bob", id), Err(NotDecided::Outdated));
+        assert_eq!(
+            decide(&mut world, "bob", id),
+            Err(ApprovalFailure::Outdated)
+        );
+    }
+}
+
+#[test]
+fn a_pending_change_does_not_apply_to_the_next_holder_of_a_name() {
+    let mut world = strict();
+    let (actor, user) = ("root".to_owned(), "cat".to_owned());
+    let reset = ToolCommand::Review {
+        actor: actor.clone(),
+        account: Account::Owner(user.clone()),
+        label: "pii".into(),
+        reason: "reviewed".into(),
+    };
+    let pending = [
+        ("reset", reset.into()),
+        ("rename", rename("cat", "carl")),
+        ("role", ToolCommand::RoleRemove { actor, user }.into()),
+    ];
+    for (id, command) in pending.clone() {
+        world.one(propose(id, set("root", None, &[command])));
+    }
+    world.one(propose("a", set("root", None, &[rename("cat", "kim")])));
+    assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
+    let request = |id: &str| world.state.change_requests().find(|one| one.id == id);
+    let status = |id: &str| request(id).unwrap().status;
+    assert_eq!(status("a"), ApprovalStatus::Approved);
+    for (id, _) in pending {
+        assert_eq!(status(id), ApprovalStatus::Void, "{id}");
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use tollbook_state::command::{
     AdminCommand, ChangeKind, Command, ConsoleCommand, ExportCommand, GrantHistory, GrantId,
-    GrantPut, LegalHold, Micros, OAuthCommand, PolicyDigest, PolicyPut, ProposedChange, Staff,
-    StaffRole, Ticket, TicketHolder, TokenHash, ToolCommand, USER_IDS, User, UserCommand, UserId,
+    GrantPut, LegalHold, Micros, OAuthCommand, PolicyDigest, PolicyPut, ProposedChange,
+    RoleAssignment, StaffRole, Ticket, TicketHolder, TokenHash, ToolCommand, USER_IDS, User,
+    UserCommand, UserId,
 };
-use tollbook_state::{CommandResult, NotDecided, Rejection, Unauthorised, limits};
+use tollbook_state::{ApprovalFailure, CommandResult, Rejection, Unauthorised, limits};
 
 use crate::day_keys::{self, TODAY};
 use crate::vault;
@@ -98,9 +99,9 @@ fn hold(world: &mut World, user: &str) -> [bool; 3] {
     [GRANT, SECOND_GRANT, THIRD_GRANT].map(|id| world.state.hold_on(&id, TODAY).is_some())
 }
 
-fn approver(person: &str, token: u8) -> Command {
-    let staff = Staff {
-        person: person.into(),
+fn approver(user: &str, token: u8) -> Command {
+    let staff = RoleAssignment {
+        user: user.into(),
         role: StaffRole::Approver,
         token: TokenHash([token; 32]),
         expires: Micros(START + HOUR),
@@ -127,9 +128,9 @@ fn propose(author: &str) -> Command {
     .into()
 }
 
-fn approve(person: &str) -> Command {
+fn approve(user: &str) -> Command {
     ConsoleCommand::Decide {
-        person: person.into(),
+        user: user.into(),
         request: "change".into(),
         refusal: None,
     }
@@ -201,7 +202,7 @@ fn a_hold_covers_every_user_who_has_had_the_name_and_an_id_only_one() {
 }
 
 #[test]
-fn an_erasure_reaches_deleted_grants_and_is_whole_or_refused() {
+fn an_erasure_covers_deleted_grants_and_is_atomic() {
     let mut world = upgraded(old_cluster());
     reuse_name(&mut world);
     let grants = [GRANT, SECOND_GRANT, THIRD_GRANT];
@@ -242,7 +243,7 @@ fn an_sso_account_keeps_its_id_and_takes_no_other_users_name() {
     let dana = id(&world, "dana");
     let session = Ticket {
         hash: TokenHash([5; 32]),
-        holder: TicketHolder::Person("dana".into()),
+        holder: TicketHolder::User("dana".into()),
         until: Micros(START + HOUR),
         is_used: false,
     };
@@ -273,10 +274,10 @@ fn an_account_that_was_stored_under_two_names_is_one_user() {
     let mut world = old_cluster();
     world.sign_in("dana", 1);
     world.sign_in("berg", 2);
-    let mut twin = world.state.person("dana").unwrap().clone();
+    let mut twin = world.state.sso_user("dana").unwrap().clone();
     twin.owner = "lee".into();
     world.run(vec![
-        OAuthCommand::PersonRestore(twin).into(),
+        OAuthCommand::SsoUserRestore(twin).into(),
         approver("lee", 1),
         approver("berg", 2),
         propose("dana"),
@@ -284,14 +285,14 @@ fn an_account_that_was_stored_under_two_names_is_one_user() {
     let mut world = upgraded(world);
     assert_eq!(
         world.one(approve("lee")),
-        CommandResult::NotDecided(NotDecided::Author)
+        CommandResult::NotDecided(ApprovalFailure::Author)
     );
     assert!(matches!(
         world.one(approve("berg")),
         CommandResult::Recorded { .. }
     ));
     world.remove_user("dana");
-    assert_eq!(world.state.staff_member("lee"), None);
+    assert_eq!(world.state.role_assignment_of("lee"), None);
     world.one(allow("dana"));
     assert!(matches!(world.sign_in("lee", 1), CommandResult::Put { .. }));
 }
@@ -321,11 +322,11 @@ fn a_proposal_that_races_with_its_authors_rename_is_not_approved_by_them() {
     ]);
     assert_eq!(
         world.one(approve("berg")),
-        CommandResult::NotDecided(NotDecided::Author)
+        CommandResult::NotDecided(ApprovalFailure::Author)
     );
     world.one(grant(SECOND_GRANT, "dana"));
     assert_eq!(
         world.one(approve("berg")),
-        CommandResult::NotDecided(NotDecided::Outdated)
+        CommandResult::NotDecided(ApprovalFailure::Outdated)
     );
 }

@@ -1,9 +1,9 @@
 //! Case-insensitive user names, and the migration of names that earlier versions stored.
 
 use tollbook_state::command::{
-    Account, Command, CredentialPut, GrantId, GrantPut, Intent, Micros, OAuthCommand, PersonPut,
-    SERVER_OPTIONS, Scope, Staff, StaffRole, Status, Subject, TokenHash, ToolCommand, VaultCommand,
-    Window,
+    Account, Command, CredentialPut, GrantId, GrantPut, Intent, Micros, OAuthCommand,
+    RoleAssignment, SERVER_OPTIONS, Scope, SsoUserPut, StaffRole, Status, Subject, TokenHash,
+    ToolCommand, VaultCommand, Window,
 };
 use tollbook_state::{CommandResult, PROVIDER_TOKENS, USER_KEYS, Unauthorised, UserKey};
 
@@ -61,7 +61,7 @@ impl World {
     pub(crate) fn sign_in(&mut self, name: &str, account: u8) -> CommandResult {
         let stored = self.state.credential(Some(name), PROVIDER_TOKENS);
         let version = stored.map_or(0, |stored| stored.version);
-        let put = PersonPut {
+        let put = SsoUserPut {
             subject: Subject {
                 issuer: "https://login.example".into(),
                 id: account.to_string(),
@@ -73,7 +73,7 @@ impl World {
             },
             code: None,
         };
-        self.one(OAuthCommand::PersonPut(put).into())
+        self.one(OAuthCommand::SsoUserPut(put).into())
     }
 
     fn store_key(&mut self, user: &str, id: u8) {
@@ -96,7 +96,7 @@ impl World {
 }
 
 #[test]
-fn only_true_pairs_of_letters_are_the_same() {
+fn names_match_only_by_simple_case_pairs() {
     for (one, other, same) in [
         ("Pat.Lee@Acme.example", "pat.lee@acme.example", true),
         ("JÖRG", "jörg", true),
@@ -120,7 +120,7 @@ fn an_upgrade_adds_up_quotas_and_label_counters_of_all_spellings() {
     let seen = |world: &World| {
         let account = world.state.account_named("ANN").unwrap();
         assert_eq!(account, Account::Owner("ann".into()));
-        world.state.seen_by(&account, world.state.now())[0].1
+        world.state.label_totals(&account, world.state.now())[0].1
     };
     assert_eq!((world.used(), seen(&world)), (3, 3));
     assert_eq!(world.state.stored_sums().count(), 1);
@@ -138,7 +138,7 @@ fn a_name_belongs_to_its_first_account_in_every_spelling() {
     assert_ne!(world.sign_in("Ann", 1), taken);
     assert_eq!(world.sign_in("ann", 2), taken);
     assert_ne!(world.sign_in("ANN", 1), taken);
-    assert_eq!(world.state.people().count(), 1);
+    assert_eq!(world.state.sso_users().count(), 1);
     world.store_key("aNN", 7);
     assert_eq!(world.key_of("ann"), Some(7));
     world.remove_user("anN");
@@ -155,8 +155,8 @@ fn two_accounts_from_before_keep_working_and_only_one_has_the_role() {
         world.sign_in(name, id);
         world.store_key(name, id + 10);
     }
-    let staff = Staff {
-        person: "ann".into(),
+    let staff = RoleAssignment {
+        user: "ann".into(),
         role: StaffRole::Administrator,
         token: TokenHash([3; 32]),
         expires: Micros(START + HOUR),
@@ -173,7 +173,7 @@ fn two_accounts_from_before_keep_working_and_only_one_has_the_role() {
     assert_ne!(world.sign_in("Ann", 2), taken);
     assert_eq!(world.sign_in("ANN", 3), taken);
     let names = ["ann", "Ann", "ANN"];
-    let has_role = names.map(|name| world.state.staff_member(name).is_some());
+    let has_role = names.map(|name| world.state.role_assignment_of(name).is_some());
     assert_eq!(has_role, [true, false, false]);
     let keys = names.map(|name| world.key_of(name));
     assert_eq!(keys, [Some(11), Some(12), None]);
@@ -187,6 +187,6 @@ fn two_accounts_from_before_keep_working_and_only_one_has_the_role() {
     };
     world.one(allow.into());
     assert!(!world.state.is_revoked(&GRANT) && world.state.is_revoked(&OTHER));
-    assert!(world.state.staff_member("ann").is_some());
+    assert!(world.state.role_assignment_of("ann").is_some());
     assert!(world.state.name_collisions().is_empty());
 }

@@ -110,7 +110,7 @@ pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn each_caller_is_held_to_the_definition_that_it_was_listed() {
+fn each_caller_is_checked_against_the_definition_it_received() {
     let mut world = pinned();
     world.run(vec![list(BOB, 2, true), list(ANN, 1, true)]);
     assert_eq!(world.held_to(), [Some(1), None]);
@@ -122,7 +122,7 @@ fn each_caller_is_held_to_the_definition_that_it_was_listed() {
 }
 
 #[test]
-fn a_change_at_a_shared_server_holds_for_all_until_the_gateways_own_list_says_otherwise() {
+fn a_change_at_a_shared_server_quarantines_all_until_the_gateway_lists_it() {
     let mut world = pinned();
     world.one(list(BOB, 2, false));
     let looked_at = world.state.inventory_hash(SERVER);
@@ -140,7 +140,7 @@ fn a_change_at_a_shared_server_holds_for_all_until_the_gateways_own_list_says_ot
 }
 
 #[test]
-fn a_definition_waits_until_it_is_replaced_or_nobody_has_got_it_for_a_week() {
+fn a_definition_is_pending_until_superseded_or_unused_for_a_week() {
     let mut world = pinned();
     world.run(vec![own_list(2), own_list(3), own_list(1)]);
     assert_eq!(world.held_to(), [Some(1), Some(1)]);

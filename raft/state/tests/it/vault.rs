@@ -57,7 +57,7 @@ fn world() -> World {
 }
 
 #[test]
-fn a_value_is_taken_for_its_version_and_by_the_newest_key_alone() {
+fn a_value_needs_the_expected_version_and_the_newest_data_key() {
     let mut world = World::of_version(VAULT);
     assert_eq!(world.one(set(put(1, "a", 1, 0))), CommandResult::Stale);
     world.one(key(1));
@@ -79,7 +79,7 @@ fn a_value_is_taken_for_its_version_and_by_the_newest_key_alone() {
 }
 
 #[test]
-fn a_persons_credential_is_nobody_elses() {
+fn a_credential_belongs_only_to_its_owner() {
     let mut world = world();
     let own = |owner: &str, id| CredentialPut {
         owner: Some(owner.into()),
@@ -104,7 +104,7 @@ fn a_persons_credential_is_nobody_elses() {
 }
 
 #[test]
-fn values_are_sealed_anew_before_their_key_goes() {
+fn values_are_reencrypted_before_their_data_key_is_removed() {
     let mut world = world();
     for id in 1..=3 {
         world.one(set(put(id, &format!("c{id}"), 1, 0)));
@@ -119,12 +119,17 @@ fn values_are_sealed_anew_before_their_key_goes() {
     assert_eq!(world.one(forget()), CommandResult::Stale);
     // This value changes after it was read for re-encryption, so `Reseal` must skip it.
     world.one(set(put(2, "c2", 2, 1)));
-    let anew = |id, version, by| Resealed {
+    let renewed = |id, version, by| Resealed {
         credential: CredentialId([id; 16]),
         version,
         sealed: sealed(by, 60),
     };
-    let values = vec![anew(1, 1, 2), anew(2, 1, 2), anew(3, 1, 1), anew(9, 1, 2)];
+    let values = vec![
+        renewed(1, 1, 2),
+        renewed(2, 1, 2),
+        renewed(3, 1, 1),
+        renewed(9, 1, 2),
+    ];
     world.one(Command::Vault(VaultCommand::Reseal { values }));
     let held = |world: &World| {
         let all = world.state.credentials();
@@ -142,7 +147,7 @@ fn values_are_sealed_anew_before_their_key_goes() {
         [(1, Some(2), 66), (2, Some(2), 106), (1, Some(1), 106)]
     );
     assert_eq!(world.one(forget()), CommandResult::Stale);
-    let values = vec![anew(3, 1, 2)];
+    let values = vec![renewed(3, 1, 2)];
     world.one(Command::Vault(VaultCommand::Reseal { values }));
     assert!(matches!(
         world.one(forget()),
@@ -152,7 +157,7 @@ fn values_are_sealed_anew_before_their_key_goes() {
 }
 
 #[test]
-fn who_leaves_keeps_neither_grant_nor_credential() {
+fn removing_a_user_removes_their_grants_and_credentials() {
     let mut world = world();
     let grant = |id: u8, owner: &str| {
         Command::GrantPut(GrantPut {

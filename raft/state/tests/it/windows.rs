@@ -11,7 +11,7 @@ use tollbook_state::windows::{Span, span};
 const DAY: u64 = 86_400_000_000;
 
 #[test]
-fn months_are_those_that_counting_days_gives_for_nine_centuries() {
+fn months_match_day_counting_for_nine_centuries() {
     let mut day = 0;
     for year in 1970..2870 {
         let leap = year % 400 == 0 || (year % 4 == 0 && year % 100 != 0);

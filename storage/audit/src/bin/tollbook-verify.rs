@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use lexopt::{Arg::Long, Arg::Short, Arg::Value, Parser, ValueExt as _};
 
 use tollbook_audit::dir::{
-    self, CheckError, CheckedProof, ProveError, VerifyOptions, shown_on_terminal,
+    self, CheckError, CheckedProof, ProveError, VerifyOptions, terminal_progress_bar,
 };
 use tollbook_audit::evidence::{self, EvidenceQuery, ExportError, Format};
 use tollbook_audit::payload::verify_with_payloads;
@@ -127,7 +127,7 @@ enum ProofTask {
     Disclosure {
         file: PathBuf,
         trust: PathBuf,
-        value: Disclosed,
+        value: DisclosedValue,
     },
     NewWitness {
         name: String,
@@ -146,7 +146,7 @@ enum ProofTask {
 }
 
 /// The disclosed value: in a file, or given on the command line.
-enum Disclosed {
+enum DisclosedValue {
     File(PathBuf),
     Text(String),
 }
@@ -238,18 +238,20 @@ fn answer_proof(asked: ProofTask) -> ExitCode {
             trust,
             known,
         } => shown(dir::check_proof(&proof, &trust, known.as_deref())),
-        ProofTask::Consistency { dir, known } => proved(dir::prove_growth(&dir, known.as_deref())),
+        ProofTask::Consistency { dir, known } => {
+            proved(dir::prove_consistency(&dir, known.as_deref()))
+        }
         ProofTask::Disclosure { file, trust, value } => {
             let value = match value {
-                Disclosed::File(path) => fs::read(path),
-                Disclosed::Text(text) => Ok(text.into_bytes()),
+                DisclosedValue::File(path) => fs::read(path),
+                DisclosedValue::Text(text) => Ok(text.into_bytes()),
             };
             match value {
                 Ok(value) => shown(dir::check_disclosure(&file, &trust, &value)),
                 Err(error) => failed(&error, 4),
             }
         }
-        ProofTask::NewWitness { name, key } => match dir::make_witness_key(&key, &name) {
+        ProofTask::NewWitness { name, key } => match dir::create_witness_key(&key, &name) {
             Ok(verifier) => print(&format!("witness {name} {verifier}\n"), 0),
             Err(error) => failed(&error, 4),
         },
@@ -263,7 +265,7 @@ fn answer_proof(asked: ProofTask) -> ExitCode {
             let request = dir::read_request(&request);
             match request.and_then(|request| dir::cosign(&request, &trust, &kept, &key)) {
                 Ok(note) => print(&note, 0),
-                Err(error) => failed(&error, if error.is_verdict() { 3 } else { 4 }),
+                Err(error) => failed(&error, if error.is_decision() { 3 } else { 4 }),
             }
         }
     }
@@ -290,7 +292,7 @@ fn shown(shown: Result<CheckedProof, CheckError>) -> ExitCode {
                 }
             }
         }
-        Err(error) => failed(&error, if error.is_verdict() { 3 } else { 4 }),
+        Err(error) => failed(&error, if error.is_decision() { 3 } else { 4 }),
     }
 }
 
@@ -401,15 +403,15 @@ impl ProofOptions {
         Ok(match command {
             "attach" => ProofTask::Attach {
                 note: second.ok_or("`attach` needs the checkpoint that the witness signed")?,
-                trust: trust.unwrap_or_else(|| dir::trust_beside(&first)),
+                trust: trust.unwrap_or_else(|| dir::default_trust_path(&first)),
                 dir: first,
             },
             "check-disclosure" => ProofTask::Disclosure {
                 file: first,
                 trust: trust.ok_or_else(given)?,
                 value: match (self.value, self.value_file) {
-                    (Some(text), None) => Disclosed::Text(text),
-                    (None, Some(path)) => Disclosed::File(path),
+                    (Some(text), None) => DisclosedValue::Text(text),
+                    (None, Some(path)) => DisclosedValue::File(path),
                     (_, _) => {
                         return Err("`check-disclosure` needs `--value` or `--value-file`".into());
                     }
@@ -439,7 +441,7 @@ impl ProofOptions {
 fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
     let mut dir: Option<PathBuf> = None;
     let mut options = VerifyOptions {
-        progress: shown_on_terminal(),
+        progress: terminal_progress_bar(),
         ..VerifyOptions::default()
     };
     let mut strictness = Strictness::Lenient;

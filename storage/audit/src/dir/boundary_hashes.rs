@@ -15,9 +15,9 @@ use std::vec::Vec;
 use super::seek::partition;
 use super::tiles::{make_folders, sync_folders};
 use super::{Records, open_file};
-use crate::layout::SEAMS;
+use crate::layout::BOUNDARY_HASHES;
 use crate::read::RecordKind;
-use crate::tile::{TILE_HASHES, TILE_HEIGHT, in_thousands, perfect_root};
+use crate::tile::{TILE_HASHES, TILE_HEIGHT, perfect_root, tile_index_path};
 use crate::tree::{Hash, leaf_hash};
 
 /// The base-2 logarithm of the number of records that one file covers.
@@ -145,7 +145,8 @@ fn parts(before: u64) -> Vec<(u32, u64)> {
 }
 
 fn path(log: &Path, size: u64) -> PathBuf {
-    log.join(SEAMS).join(in_thousands(size >> FILE_HEIGHT))
+    log.join(BOUNDARY_HASHES)
+        .join(tile_index_path(size >> FILE_HEIGHT))
 }
 
 #[cfg(test)]
@@ -153,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_parts_beside_a_seam_are_all_of_a_tile() {
+    fn subtrees_around_a_boundary_cover_the_whole_tile() {
         for before in 1..TILE {
             let parts = parts(before);
             assert!(parts.len() <= PARTS_MAX);

@@ -11,7 +11,7 @@ use super::read_saved;
 use crate::disclosure::{Disclosure, DisclosureError};
 use crate::limits::{NOTE_BYTES_MAX, TRUST_BYTES_MAX};
 use crate::note::Checkpoint;
-use crate::proof::{Growth, PROOF_BYTES_MAX, Proof, ProofError};
+use crate::proof::{ConsistencyProof, PROOF_BYTES_MAX, Proof, ProofError};
 use crate::read::RecordView;
 use crate::text_files;
 use crate::trust::{Trust, TrustError};
@@ -119,11 +119,11 @@ impl CheckError {
     /// Whether the check definitely failed, rather than being inconclusive. It is inconclusive with
     /// another log's trust file, or an outdated one.
     #[must_use]
-    pub const fn is_verdict(&self) -> bool {
+    pub const fn is_decision(&self) -> bool {
         match self {
             Self::Disclosure(DisclosureError::None | DisclosureError::Other) => true,
             Self::Disclosure(DisclosureError::Proof(error)) | Self::Proof(error) => {
-                error.is_verdict()
+                error.is_decision()
             }
             Self::Disclosure(DisclosureError::Syntax) | Self::Read { .. } | Self::Trust(_) => false,
         }
@@ -182,7 +182,7 @@ pub fn check_proof(
     let shown = match known {
         Some(known) => {
             let known = read_text(known, NOTE_BYTES_MAX)?;
-            Growth::parse(&text).and_then(|growth| {
+            ConsistencyProof::parse(&text).and_then(|growth| {
                 let checkpoint = growth.check(&known, &trust)?;
                 let old = growth.old;
                 Ok(CheckedProof::Growth { old, checkpoint })

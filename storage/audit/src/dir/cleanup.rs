@@ -22,7 +22,7 @@ const ALL_NOTES: i64 = 48 * HOUR;
 /// Thins out signed checkpoints older than two days to one for each hour: the one with the most
 /// signatures, since a witness may have signed it, and among those the newest. Stops when `go_on`
 /// returns false, and returns the number removed. Memory use grows with the number of hours.
-pub fn thin_notes(dir: &Path, now: Micros, go_on: impl Fn() -> bool) -> io::Result<u64> {
+pub fn thin_checkpoints(dir: &Path, now: Micros, go_on: impl Fn() -> bool) -> io::Result<u64> {
     let folder = log_dir(dir).join(CHECKPOINTS);
     let old = i64::try_from(now.0 / 1_000_000).unwrap_or(i64::MAX) - ALL_NOTES;
     let (mut removed, mut kept) = (0, BTreeMap::new());

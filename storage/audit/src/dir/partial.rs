@@ -21,11 +21,11 @@ use crate::partial::{PARTIAL, PROOF, PartialSelection, RECORDS, SELECTION};
 use crate::read::RecordText;
 use crate::read::fields::Fields;
 use crate::record::Micros;
-use crate::report::{BookVerdict, Covered, Report};
+use crate::report::{CheckpointCoverage, Report, VerificationResult};
 use crate::text_files;
 use crate::tree::{Hash, Tree, leaf_hash};
 use crate::trust::Trust;
-use crate::verify::{Depth, Stop, VerifiedCheckpoint};
+use crate::verify::{Depth, VerifiedCheckpoint, VerifyFailure};
 
 /// A record with its index and the JSON around it.
 const LINE_BYTES_MAX: u64 = RECORD_BYTES_MAX as u64 + 64;
@@ -61,7 +61,7 @@ pub(crate) struct PartialRecords {
 }
 
 impl PartialRecords {
-    pub(crate) fn open(dir: &Path, size: u64) -> Result<Self, Stop> {
+    pub(crate) fn open(dir: &Path, size: u64) -> Result<Self, VerifyFailure> {
         let folder = folder_of(dir);
         let open = |name| open_file(&folder.join(name)).map_err(|error| unreadable(name, &error));
         let (records, proof) = (open(RECORDS)?, open(PROOF)?);
@@ -82,7 +82,7 @@ impl PartialRecords {
     }
 
     /// The next record and its index. Only the root at the end shows that it is authentic.
-    pub(crate) fn read(&mut self) -> Result<Option<(u64, &[u8])>, Stop> {
+    pub(crate) fn read(&mut self) -> Result<Option<(u64, &[u8])>, VerifyFailure> {
         self.line.clear();
         let mut limited = self.records.by_ref().take(LINE_BYTES_MAX);
         let read = limited.read_until(b'\n', &mut self.line);
@@ -111,7 +111,7 @@ impl PartialRecords {
     }
 
     /// Checks, after the last record, that records and proof make exactly the signed tree.
-    fn finish(&mut self, root: Hash) -> Result<(), Stop> {
+    fn finish(&mut self, root: Hash) -> Result<(), VerifyFailure> {
         let size = self.size;
         if self.tree.size() < size {
             return Err(tampered(RECORDS, Check::Short { size }));
@@ -167,7 +167,7 @@ fn verify_records(
     options: &VerifyOptions,
     checks: &mut PartialChecks,
     report: &mut Report,
-) -> Result<(), Stop> {
+) -> Result<(), VerifyFailure> {
     let (own, known) = checkpoints(folder, trust, options)?;
     report.origin = own.signed_origin().map(ToOwned::to_owned);
     (report.records, report.notes) = (own.size(), 1);
@@ -191,7 +191,8 @@ fn verify_records(
     records.finish(own.root())?;
     let checked = checks.finish(report);
     checked.map_err(|(index, check)| at_record(index, check))?;
-    let incomplete = |file: &str, check| Stop::at_file(BookVerdict::Incomplete, file, check);
+    let incomplete =
+        |file: &str, check| VerifyFailure::at_file(VerificationResult::Incomplete, file, check);
     let is_counted = |held: &VerifiedCheckpoint| held.is_quorate() && held.size() == own.size();
     if let Some(known) = &known {
         let size = known.size();
@@ -199,17 +200,19 @@ fn verify_records(
             Some(root) if root == known.root() => {}
             Some(_) => return Err(known.contradicts()),
             None if size > own.size() => {
-                return Err(tampered(CHECKPOINT, Check::Short { size }).with(BookVerdict::Diverged));
+                return Err(
+                    tampered(CHECKPOINT, Check::Short { size }).with(VerificationResult::Diverged)
+                );
             }
             None => return Err(incomplete("", Check::KnownUnproven)),
         }
     }
     if !is_counted(&own) && !known.as_ref().is_some_and(is_counted) {
-        report.covered = Covered::NoQuorum;
+        report.covered = CheckpointCoverage::NoQuorum;
         return Err(incomplete(&named(CHECKPOINT), Check::NoQuorum));
     }
     let (size, root) = (own.size(), own.root());
-    report.covered = Covered::To { size, root };
+    report.covered = CheckpointCoverage::To { size, root };
     if options.seen.is_some() {
         let why = "a partial export has no frames, so --seen needs the whole log";
         return Err(incomplete("", Check::Part).because(why.to_owned()));
@@ -222,20 +225,20 @@ fn checkpoints(
     folder: &Path,
     trust: &Trust,
     options: &VerifyOptions,
-) -> Result<(VerifiedCheckpoint, Option<VerifiedCheckpoint>), Stop> {
+) -> Result<(VerifiedCheckpoint, Option<VerifiedCheckpoint>), VerifyFailure> {
     let file = named(CHECKPOINT);
     let mut held = open_held(folder, trust, options)?;
     let Some(own) = held.pop_if(|held| held.size_in_directory().is_some()) else {
-        let verdict = BookVerdict::Incomplete;
-        return Err(Stop::at_file(verdict, &file, Check::NoCheckpoint));
+        let verdict = VerificationResult::Incomplete;
+        return Err(VerifyFailure::at_file(verdict, &file, Check::NoCheckpoint));
     };
     // Without the log's `key` records, an unknown key may well be a newer one.
     match own.check_without_records(trust, None) {
         Ok(()) => {}
         Err(stop) if stop.0.1.check == Check::OtherLog => return Err(stop),
         Err(_) => {
-            return Err(Stop::at_file(
-                BookVerdict::Incomplete,
+            return Err(VerifyFailure::at_file(
+                VerificationResult::Incomplete,
                 &file,
                 Check::NoQuorum,
             ));
@@ -248,37 +251,39 @@ fn checkpoints(
     Ok((own, known))
 }
 
-fn read_selection(folder: &Path) -> Result<PartialSelection, Stop> {
+fn read_selection(folder: &Path) -> Result<PartialSelection, VerifyFailure> {
     let file = open_file(&folder.join(SELECTION));
     let bytes = file.and_then(|file| read_saved(file, SELECTION_BYTES_MAX));
     let bytes = bytes.map_err(|error| unreadable(SELECTION, &error))?;
     let text = text_files::lines(&bytes);
-    parse_selection(text.trim_end())
-        .map_err(|check| Stop::at_file(BookVerdict::Unreadable, &named(SELECTION), check))
+    parse_selection(text.trim_end()).map_err(|check| {
+        VerifyFailure::at_file(VerificationResult::Unreadable, &named(SELECTION), check)
+    })
 }
 
 fn named(file: &str) -> String {
     format!("{PARTIAL}/{file}")
 }
 
-fn tampered(file: &str, check: Check) -> Stop {
-    Stop::at_file(BookVerdict::Tampered, &named(file), check)
+fn tampered(file: &str, check: Check) -> VerifyFailure {
+    VerifyFailure::at_file(VerificationResult::Tampered, &named(file), check)
 }
 
-fn at_record(index: u64, check: Check) -> Stop {
+fn at_record(index: u64, check: Check) -> VerifyFailure {
     let mut stop = tampered(RECORDS, check);
     stop.0.1.record = Some(index);
     if check == Check::Unsupported {
-        stop = stop.with(BookVerdict::Unreadable);
+        stop = stop.with(VerificationResult::Unreadable);
     }
     stop
 }
 
-fn unreadable(file: &str, error: &io::Error) -> Stop {
-    Stop::at_file(BookVerdict::Unreadable, &named(file), Check::Read).because(error.to_string())
+fn unreadable(file: &str, error: &io::Error) -> VerifyFailure {
+    VerifyFailure::at_file(VerificationResult::Unreadable, &named(file), Check::Read)
+        .because(error.to_string())
 }
 
-fn cut_or_unreadable(error: &io::Error) -> Stop {
+fn cut_or_unreadable(error: &io::Error) -> VerifyFailure {
     if error.kind() == io::ErrorKind::UnexpectedEof {
         tampered(PROOF, Check::ExportProof)
     } else {

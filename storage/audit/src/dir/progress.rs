@@ -17,7 +17,7 @@ pub struct CheckedBytes {
 
 /// A callback that draws a progress bar on stderr, or `None` if stderr is not a terminal.
 #[must_use]
-pub fn shown_on_terminal() -> Option<fn(CheckedBytes)> {
+pub fn terminal_progress_bar() -> Option<fn(CheckedBytes)> {
     io::stderr().is_terminal().then_some(draw)
 }
 

@@ -12,7 +12,7 @@ use super::{Records, RecordsError, log_dir, read_lines, tree_of_records};
 use crate::layout::{CHECKPOINT, CHECKPOINTS, note_name};
 use crate::limits::NOTE_BYTES_MAX;
 use crate::note::{Checkpoint, Note};
-use crate::proof::{Growth, Proof, SubtreeRoots, is_consistent};
+use crate::proof::{ConsistencyProof, Proof, SubtreeRoots, is_consistent};
 use crate::read::{RecordKind, RecordView};
 use crate::record::Micros;
 use crate::tree::{Hash, leaf_hash};
@@ -88,11 +88,11 @@ pub fn prove(dir: &Path, wanted: &RecordToProve) -> Result<Proof, ProveError> {
 
 /// Builds a consistency proof from the signed checkpoint in the file `known` to the log's newest.
 /// Without `known`, builds the first request for a new witness.
-pub fn prove_growth(dir: &Path, known: Option<&Path>) -> Result<Growth, ProveError> {
+pub fn prove_consistency(dir: &Path, known: Option<&Path>) -> Result<ConsistencyProof, ProveError> {
     let (note, new) = newest(dir)?;
     let Some(known) = known else {
         let (old, hashes) = (0, Vec::new());
-        return Ok(Growth { old, hashes, note });
+        return Ok(ConsistencyProof { old, hashes, note });
     };
     let (_, old) = read_checkpoint(known)?;
     if old.origin != new.origin {
@@ -101,11 +101,11 @@ pub fn prove_growth(dir: &Path, known: Option<&Path>) -> Result<Growth, ProveErr
     grown(dir, (old.size, old.root), &new, note)
 }
 
-/// As [`prove_growth`], but starts from this log's own root at the size `old`.
-pub fn prove_growth_from(dir: &Path, old: u64) -> Result<Growth, ProveError> {
+/// As [`prove_consistency`], but starts from this log's own root at the size `old`.
+pub fn prove_consistency_from(dir: &Path, old: u64) -> Result<ConsistencyProof, ProveError> {
     let (note, new) = newest(dir)?;
     if old == 0 {
-        return prove_growth(dir, None);
+        return prove_consistency(dir, None);
     }
     if old > new.size {
         return Err(ProveError::Unknown);
@@ -126,7 +126,7 @@ fn grown(
     old: (u64, Hash),
     new: &Checkpoint,
     note: String,
-) -> Result<Growth, ProveError> {
+) -> Result<ConsistencyProof, ProveError> {
     let size = old.0;
     if size == 0 || size > new.size {
         return Err(ProveError::Unknown);
@@ -137,7 +137,7 @@ fn grown(
         new.size,
         |hashes| is_consistent(old, (new.size, new.root), hashes),
     )?;
-    Ok(Growth {
+    Ok(ConsistencyProof {
         old: size,
         hashes,
         note,

@@ -17,13 +17,13 @@ use crate::record::Micros;
 use crate::tile::{TILE_HASHES, TileName};
 use crate::tree::{Hash, Tree};
 use crate::trust::Trust;
-use crate::verify::{NoteFile, Stop, TileFault, VerifiedCheckpoint};
+use crate::verify::{NoteFile, TileFault, VerifiedCheckpoint, VerifyFailure};
 
 const TILE: u64 = TILE_HASHES as u64;
 
 /// The right edge of the Merkle tree at some size: the hashes of the incomplete tile on each level.
 /// They are enough to continue the tree.
-pub type Edge = Vec<Vec<Hash>>;
+pub type TreeEdge = Vec<Vec<Hash>>;
 
 /// The segments that a prune deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub fn time_at(dir: &Path, first_index: u64) -> io::Result<Micros> {
 }
 
 /// The tree's edge after the first `size` records, checked against the log's newest checkpoint.
-pub fn edge(dir: &Path, size: u64) -> Result<Edge, ProveError> {
+pub fn edge(dir: &Path, size: u64) -> Result<TreeEdge, ProveError> {
     if size > 0 {
         stands(dir, size)?;
     }
@@ -97,8 +97,8 @@ fn stands(dir: &Path, size: u64) -> Result<(), ProveError> {
     }
 }
 
-pub(super) fn edge_by_tiles(dir: &Path, size: u64) -> io::Result<Edge> {
-    let (mut tiles, mut levels, mut left) = (Tiles::of(dir), Edge::new(), size);
+pub(super) fn edge_by_tiles(dir: &Path, size: u64) -> io::Result<TreeEdge> {
+    let (mut tiles, mut levels, mut left) = (Tiles::of(dir), TreeEdge::new(), size);
     for level in 0.. {
         if left == 0 {
             break;
@@ -131,7 +131,7 @@ pub fn prune(
     }
     for (segment, next) in old.iter().zip(held.iter().skip(1)) {
         stands(dir, *next).map_err(PruneError::Tiles)?;
-        let mut let_go = || {
+        let mut run_pruning = || {
             let path = log.join(SEGMENTS).join(segment_name(*segment));
             let bytes = fs::metadata(path)?.len();
             keep_edges(&log, *segment, *next)?;
@@ -141,7 +141,7 @@ pub fn prune(
             remove_leaves_of(&log, *segment, *next)?;
             Ok::<u64, io::Error>(bytes)
         };
-        pruned.bytes += let_go().map_err(PruneError::Io)?;
+        pruned.bytes += run_pruning().map_err(PruneError::Io)?;
         pruned.segments += 1;
     }
     Ok(pruned)
@@ -219,7 +219,7 @@ pub(super) fn signed_origin(
         .find_map(|note| note.signed_origin().map(String::from))
 }
 
-fn open_own(log: &Path, trust: &Trust, size: u64) -> Result<VerifiedCheckpoint, Stop> {
+fn open_own(log: &Path, trust: &Trust, size: u64) -> Result<VerifiedCheckpoint, VerifyFailure> {
     let name = note_name(size);
     let bytes = read_note(&log.join(CHECKPOINTS).join(&name))?;
     let (file, size) = (format!("{CHECKPOINTS}/{name}"), Some(size));
@@ -234,7 +234,7 @@ pub(super) fn compare(
     trust: &Trust,
     (origin, tree): (Option<&str>, Option<&Tree>),
     (kept, own): (Vec<VerifiedCheckpoint>, Vec<u64>),
-) -> Result<Option<TileFault>, Stop> {
+) -> Result<Option<TileFault>, VerifyFailure> {
     let (mut tiles, mut fault) = (Tiles::of(log), None);
     let own = own.into_iter().map(|size| open_own(log, trust, size));
     for note in kept.into_iter().map(Ok).chain(own) {

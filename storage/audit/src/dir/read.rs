@@ -14,8 +14,8 @@ use crate::check::Check;
 use crate::examine::ExaminedPiece;
 use crate::frame::whole_frames;
 use crate::layout::{SEGMENTS, segment_name};
-use crate::report::BookVerdict;
-use crate::verify::{Depth, NoteFile, Stop, Verifier};
+use crate::report::VerificationResult;
+use crate::verify::{Depth, NoteFile, Verifier, VerifyFailure};
 
 /// The segments, read one piece at a time.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ struct PieceHeader {
     is_last: bool,
     /// The length of the complete frames. Any further bytes are the segment's tail.
     whole: usize,
-    failed: Option<Stop>,
+    failed: Option<VerifyFailure>,
 }
 
 impl SegmentSource {
@@ -97,7 +97,7 @@ impl SegmentSource {
     }
 
     /// Reads the next piece. Returns whether the segment has ended.
-    fn read(&mut self, begins: Option<u64>, buffer: &mut Vec<u8>) -> Result<bool, Stop> {
+    fn read(&mut self, begins: Option<u64>, buffer: &mut Vec<u8>) -> Result<bool, VerifyFailure> {
         let path = begins.map(|first_index| self.path(first_index));
         let failed = |error: io::Error| {
             unreadable(&path.clone().unwrap_or_else(|| self.folder.clone()), &error)
@@ -121,10 +121,10 @@ impl SegmentSource {
 }
 
 /// The verifier, and the number of the piece that it takes next.
-struct Course<'v, 't, N> {
+struct VerifierTurn<'v, 't, N> {
     turn: u64,
     verifier: &'v mut Verifier<'t, N>,
-    stopped: Option<Stop>,
+    stopped: Option<VerifyFailure>,
 }
 
 /// How a log is read.
@@ -139,7 +139,7 @@ pub(super) struct ReadSettings {
 
 struct ReadShared<'v, 't, N> {
     source: Mutex<SegmentSource>,
-    course: Mutex<Course<'v, 't, N>>,
+    course: Mutex<VerifierTurn<'v, 't, N>>,
     turned: Condvar,
     reading: ReadSettings,
 }
@@ -150,11 +150,11 @@ impl ReadSettings {
         self,
         source: SegmentSource,
         verifier: &mut Verifier<'_, N>,
-    ) -> Result<(), Stop>
+    ) -> Result<(), VerifyFailure>
     where
-        N: Iterator<Item = Result<NoteFile, Stop>> + Send,
+        N: Iterator<Item = Result<NoteFile, VerifyFailure>> + Send,
     {
-        let course = Course {
+        let course = VerifierTurn {
             turn: 0,
             verifier,
             stopped: None,
@@ -179,9 +179,9 @@ impl ReadSettings {
     }
 }
 
-impl<N: Iterator<Item = Result<NoteFile, Stop>>> ReadShared<'_, '_, N> {
+impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> ReadShared<'_, '_, N> {
     fn work(&self) {
-        let _ends = Ends(self);
+        let _ends = StopOnPanic(self);
         let mut buffer = Vec::with_capacity(READ_BYTES);
         loop {
             let piece = lock(&self.source).next(&mut buffer);
@@ -190,14 +190,14 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> ReadShared<'_, '_, N> {
                 .split_at_checked(piece.whole)
                 .unwrap_or((&buffer, &[]));
             let examined = ExaminedPiece::new(frames, self.reading.depth);
-            if !self.judge(piece, &examined, rest) {
+            if !self.check(piece, &examined, rest) {
                 return;
             }
         }
     }
 
     /// Waits for the piece's turn, then verifies it. Returns whether to continue.
-    fn judge(&self, piece: PieceHeader, examined: &ExaminedPiece<'_>, rest: &[u8]) -> bool {
+    fn check(&self, piece: PieceHeader, examined: &ExaminedPiece<'_>, rest: &[u8]) -> bool {
         let mut course = lock(&self.course);
         while course.turn != piece.turn && course.stopped.is_none() {
             let waited = self.turned.wait(course);
@@ -207,7 +207,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> ReadShared<'_, '_, N> {
             return false;
         }
         let before = course.verifier.bytes();
-        course.stopped = piece.judge(course.verifier, examined, rest).err();
+        course.stopped = piece.check(course.verifier, examined, rest).err();
         course.turn += 1;
         if let Some((progress, total)) = self.reading.progress {
             let now = course.verifier.bytes();
@@ -219,14 +219,14 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> ReadShared<'_, '_, N> {
 }
 
 impl PieceHeader {
-    fn judge<N>(
+    fn check<N>(
         self,
         verifier: &mut Verifier<'_, N>,
         examined: &ExaminedPiece<'_>,
         rest: &[u8],
-    ) -> Result<(), Stop>
+    ) -> Result<(), VerifyFailure>
     where
-        N: Iterator<Item = Result<NoteFile, Stop>>,
+        N: Iterator<Item = Result<NoteFile, VerifyFailure>>,
     {
         if let Some(first_index) = self.begins {
             let name = segment_name(first_index);
@@ -244,12 +244,13 @@ impl PieceHeader {
 }
 
 /// Stops the other threads if this one panics, so that they do not wait forever for its turn.
-struct Ends<'r, 'v, 't, N>(&'r ReadShared<'v, 't, N>);
+struct StopOnPanic<'r, 'v, 't, N>(&'r ReadShared<'v, 't, N>);
 
-impl<N> Drop for Ends<'_, '_, '_, N> {
+impl<N> Drop for StopOnPanic<'_, '_, '_, N> {
     fn drop(&mut self) {
         if thread::panicking() {
-            let stop = Stop::at_file(BookVerdict::Unreadable, SEGMENTS, Check::Read);
+            let stop =
+                VerifyFailure::at_file(VerificationResult::Unreadable, SEGMENTS, Check::Read);
             let stop = stop.because("internal error in the verifier".to_owned());
             lock(&self.0.course).stopped.get_or_insert(stop);
             self.0.turned.notify_all();

@@ -10,7 +10,7 @@ use crate::check::Check;
 use crate::limits::NOTE_BYTES_MAX;
 use crate::note::NoteError;
 use crate::read::RecordView;
-use crate::report::{BookVerdict, Report};
+use crate::report::{Report, VerificationResult};
 
 /// If the finding is a mix-up of two logs, and the genesis record says that this log continues the
 /// other, adds that explanation. No trusted key signs that record, so the result does not change.
@@ -21,7 +21,7 @@ pub(super) fn explain(dir: &Path, options: &VerifyOptions, report: &mut Report) 
             Check::OtherLog | Check::Origin | Check::Note(NoteError::OtherLog)
         )
     };
-    if report.verdict == BookVerdict::Unreadable
+    if report.verdict == VerificationResult::Unreadable
         && let Some(finding) = report
             .finding
             .as_mut()

@@ -8,8 +8,8 @@ use std::path::Path;
 use super::{list, open_file};
 use crate::frame::{FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES, PREAMBLE};
 use crate::layout::{parse_segment_name, segment_name};
-use crate::order::{ORDER, ROW_BYTES, SegmentLink};
 use crate::record::Micros;
+use crate::segment_index::{ORDER, ROW_BYTES, SegmentLink};
 
 /// Bytes that are searched for a frame's beginning at once.
 const WINDOW_BYTES: usize = 16 * 1024;

@@ -12,7 +12,9 @@ use std::vec::Vec;
 use std::{borrow::ToOwned as _, format};
 
 use super::prune::edge_by_tiles;
-use super::{Edge, Records, RecordsError, boundary_hashes, list, log_dir, read_limited, segments};
+use super::{
+    Records, RecordsError, TreeEdge, boundary_hashes, list, log_dir, read_limited, segments,
+};
 use crate::tile::{TILE_HASHES, TILE_HEIGHT, TileName, perfect_root};
 use crate::tree::{Hash, Tree, leaf_hash};
 
@@ -188,7 +190,7 @@ impl TileWriter {
     }
 
     /// Starts after the first `size` records, of which only the tree's `edge` remains.
-    pub fn begin(dir: &Path, size: u64, edge: Edge) -> io::Result<Self> {
+    pub fn begin(dir: &Path, size: u64, edge: TreeEdge) -> io::Result<Self> {
         let mut whole = size;
         let levels = edge.into_iter().map(|hashes| {
             whole /= TILE_HASHES as u64;

@@ -20,7 +20,7 @@ use crate::hex;
 use crate::layout::{CHECKPOINTS, note_name};
 use crate::limits::{NOTE_BYTES_MAX, TRUST_BYTES_MAX};
 use crate::note::{Checkpoint, NodeKey, Note, NoteError, VerifierKey, join_signatures};
-use crate::proof::{Growth, PROOF_BYTES_MAX, ProofError, is_consistent};
+use crate::proof::{ConsistencyProof, PROOF_BYTES_MAX, ProofError, is_consistent};
 use crate::tree::Tree;
 use crate::trust::{Trust, TrustError};
 
@@ -113,13 +113,13 @@ impl core::error::Error for WitnessError {
 impl WitnessError {
     /// Whether the error indicates that the log was changed.
     #[must_use]
-    pub const fn is_verdict(&self) -> bool {
+    pub const fn is_decision(&self) -> bool {
         matches!(self, Self::Forked { .. })
     }
 }
 
 /// Creates a witness key in the new file `path`. Returns its verifier key, for trust files.
-pub fn make_witness_key(path: &Path, name: &str) -> Result<VerifierKey, WitnessError> {
+pub fn create_witness_key(path: &Path, name: &str) -> Result<VerifierKey, WitnessError> {
     let failed = |source| io_error(path, source);
     let mut seed = [0; 32];
     let mut random = File::open("/dev/urandom").map_err(failed)?;
@@ -161,7 +161,7 @@ pub fn cosign(
         Err(WitnessError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => None,
         note => Some(open_kept(&trust, &note?)?),
     };
-    let request = Growth::parse(request).map_err(WitnessError::Request)?;
+    let request = ConsistencyProof::parse(request).map_err(WitnessError::Request)?;
     let note = Note::parse(request.note.as_bytes()).map_err(WitnessError::Note)?;
     // Reject an unknown log before any other check, regardless of its signatures.
     let said = Checkpoint::parse(note.unverified_text());
@@ -255,7 +255,10 @@ pub fn read_cosigned(path: &Path) -> Result<String, WitnessError> {
 
 /// The checkpoint in the file `kept`, if its origin has this hash. Monitors request it from a
 /// witness.
-pub fn read_kept(kept: &Path, origin_hash: &str) -> Result<Option<String>, WitnessError> {
+pub fn read_saved_checkpoint(
+    kept: &Path,
+    origin_hash: &str,
+) -> Result<Option<String>, WitnessError> {
     let note = match read(kept, NOTE_BYTES_MAX) {
         Err(WitnessError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
             return Ok(None);

@@ -9,7 +9,7 @@ use std::vec::Vec;
 
 use super::{show::plural, time};
 use crate::hex;
-use crate::report::{Covered, Report, TrustOrigin};
+use crate::report::{CheckpointCoverage, Report, TrustOrigin};
 
 /// The facts as labels and texts, in display order.
 pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
@@ -25,8 +25,12 @@ pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     let (first, last) = (time::shown(report.first_us), time::shown(report.last_us));
     let checked = format!("{extent}, from {first} to {last}");
     let newest = match report.covered {
-        Covered::To { size, root } => format!("{}, root {}", plural(size, "record"), hex(&root)),
-        Covered::NoQuorum | Covered::Nothing => "none that the trust file accepts".to_owned(),
+        CheckpointCoverage::To { size, root } => {
+            format!("{}, root {}", plural(size, "record"), hex(&root))
+        }
+        CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing => {
+            "none that the trust file accepts".to_owned()
+        }
     };
     let mut facts = vec![
         ("Log", origin.unwrap_or("unknown").to_owned()),
@@ -51,7 +55,7 @@ pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     facts.extend(keys.map(|key| ("Relies on key", key.clone())));
     let not_checked = report.not_checked().into_iter();
     facts.extend(not_checked.map(|line| ("Not checked", line)));
-    let program = concat!("tollbook-audit ", env!("CARGO_PKG_VERSION"));
-    facts.push(("Verified by", program.to_owned()));
+    let executable = concat!("tollbook-audit ", env!("CARGO_PKG_VERSION"));
+    facts.push(("Verified by", executable.to_owned()));
     facts
 }

@@ -172,7 +172,7 @@ pub fn stage_export(
     if dir::is_partial(dir) {
         return Err(ExportError::Partial);
     }
-    let mut pack = Pack::begin(dir, out)?;
+    let mut pack = ExportFolder::begin(dir, out)?;
     let (trust, _) = trust_path(dir, &log_dir(dir), options);
     // The trust file may be a symlink, unlike the log's files.
     let trust = fs::canonicalize(&trust).unwrap_or(trust);
@@ -195,7 +195,7 @@ pub fn stage_export(
 /// files are deleted.
 #[derive(Debug)]
 pub struct StagedExport {
-    pack: Pack,
+    pack: ExportFolder,
     evidence: Evidence,
 }
 
@@ -259,7 +259,7 @@ fn readme(evidence: &Evidence, has_payloads: bool) -> String {
 
 /// An export folder that is being written.
 #[derive(Debug)]
-struct Pack {
+struct ExportFolder {
     out: PathBuf,
     /// The folder did not exist before.
     is_new: bool,
@@ -270,7 +270,7 @@ struct Pack {
 }
 
 /// Cleans up, so that a failed export is not mistaken for evidence and does not block a retry.
-impl Drop for Pack {
+impl Drop for ExportFolder {
     fn drop(&mut self) {
         for name in &self.unfinished {
             let path = self.out.join(name);
@@ -286,7 +286,7 @@ impl Drop for Pack {
     }
 }
 
-impl Pack {
+impl ExportFolder {
     fn begin(dir: &Path, out: &Path) -> Result<Self, ExportError> {
         let source = fs::canonicalize(dir).map_err(|source| at(dir, source))?;
         let target = std::path::absolute(out).map_err(|source| at(out, source))?;
@@ -388,17 +388,20 @@ impl Pack {
         self.close(name, file)
     }
 
-    fn create(&mut self, name: &str) -> Result<BufWriter<Summed>, ExportError> {
+    fn create(&mut self, name: &str) -> Result<BufWriter<HashingFile>, ExportError> {
         let path = self.out.join(name);
         let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
         let file = folder.and_then(|()| File::create_new(&path));
         let (file, sum) = (file.map_err(|source| at(&path, source))?, Sha256::new());
         self.unfinished
             .extend(name.split('/').next().map(ToOwned::to_owned));
-        Ok(BufWriter::with_capacity(WRITE_BYTES, Summed { file, sum }))
+        Ok(BufWriter::with_capacity(
+            WRITE_BYTES,
+            HashingFile { file, sum },
+        ))
     }
 
-    fn close(&mut self, name: &str, file: BufWriter<Summed>) -> Result<(), ExportError> {
+    fn close(&mut self, name: &str, file: BufWriter<HashingFile>) -> Result<(), ExportError> {
         let summed = file.into_inner().map_err(io::IntoInnerError::into_error);
         let synced = summed.and_then(|summed| summed.file.sync_all().map(|()| summed.sum));
         let sum = synced.map_err(|source| at(&self.out.join(name), source))?;
@@ -448,12 +451,12 @@ impl Pack {
 }
 
 /// A file that computes its SHA-256 while it is written.
-struct Summed {
+struct HashingFile {
     file: File,
     sum: Sha256,
 }
 
-impl Write for Summed {
+impl Write for HashingFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
         self.sum.update(bytes.get(..written).unwrap_or_default());

@@ -8,7 +8,7 @@ use std::format;
 use std::io::{self, Write};
 use std::string::String;
 
-use super::row::{EvidenceRow, IntentFields, What};
+use super::row::{EvidenceRow, IntentFields, RowContent};
 use super::show::{clean, count, plural, span};
 use super::{Evidence, basis, order, time};
 use crate::read::RecordText;
@@ -133,9 +133,9 @@ fn entries(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
 
 fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
     let class = match &row.what {
-        What::Note { .. } => "note",
-        What::Call(_) if row.is_open() => "open",
-        What::Call(call) => call.verdict(),
+        RowContent::Note { .. } => "note",
+        RowContent::Call(_) if row.is_open() => "open",
+        RowContent::Call(call) => call.verdict(),
     };
     let time = time::shown(row.t);
     let (date, clock) = time.split_once('T').unwrap_or((&time, ""));
@@ -145,8 +145,8 @@ fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
         clock.trim_end_matches('Z')
     )?;
     match &row.what {
-        What::Call(call) => called(out, row, call)?,
-        What::Note { actor, text, .. } => {
+        RowContent::Call(call) => called(out, row, call)?,
+        RowContent::Note { actor, text, .. } => {
             let who = actor.as_ref().or(row.label.as_ref());
             let who = who.or(row.grant.as_ref()).map_or("", AsRef::as_ref);
             write!(out, "<td>{}", esc(who))?;

@@ -7,7 +7,7 @@ use std::vec::Vec;
 
 use super::row::{Cell, EvidenceRow};
 use super::summary::OversightTotals;
-use super::tally::{CallsByName, GrantTotals, VerdictCounts};
+use super::tally::{CallsByName, DecisionCounts, GrantTotals};
 use super::{Evidence, order, time};
 use crate::quoting::ReportJson;
 use crate::read::RecordText;
@@ -71,7 +71,7 @@ fn grant(id: &str, ledger: &GrantTotals) -> String {
     json.finish()
 }
 
-fn calls(json: &mut ReportJson, calls: VerdictCounts) {
+fn calls(json: &mut ReportJson, calls: DecisionCounts) {
     json.integer("allowed", calls.allowed);
     json.integer("denied", calls.denied);
 }

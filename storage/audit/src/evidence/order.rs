@@ -21,7 +21,7 @@ pub(super) type Sink<'s> = dyn FnMut(&EvidenceRow<'_>) -> io::Result<()> + 's;
 /// Passes all rows of a report to `sink`.
 pub(super) fn rows(evidence: &Evidence, sink: &mut Sink<'_>) -> io::Result<()> {
     let range = evidence.tally.range.clone();
-    let mut order = Order {
+    let mut order = RowQueue {
         evidence,
         queue: VecDeque::new(),
         gone: 0,
@@ -41,7 +41,7 @@ pub(super) fn rows(evidence: &Evidence, sink: &mut Sink<'_>) -> io::Result<()> {
     Ok(())
 }
 
-struct Order<'e> {
+struct RowQueue<'e> {
     evidence: &'e Evidence,
     queue: VecDeque<PendingRow>,
     /// The number of rows that have left the queue.
@@ -63,7 +63,7 @@ enum AwaitedOutcome {
     Known(Option<OutcomeFields>),
 }
 
-impl Order<'_> {
+impl RowQueue<'_> {
     fn add(&mut self, index: u64, record: &str, view: &RecordView<'_>) {
         let call = view.call.filter(|_| !view.late);
         if view.kind == RecordKind::Outcome

@@ -56,12 +56,12 @@ pub(super) struct EvidenceRow<'a> {
     pub(super) label: Option<Cow<'a, str>>,
     pub(super) call: Option<Cow<'a, str>>,
     pub(super) end: Option<OutcomeFields>,
-    pub(super) what: What<'a>,
+    pub(super) what: RowContent<'a>,
 }
 
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "one line at a time")]
-pub(super) enum What<'a> {
+pub(super) enum RowContent<'a> {
     Call(IntentFields<'a>),
     Note {
         kind: RecordKind,
@@ -143,7 +143,7 @@ impl<'a> EvidenceRow<'a> {
         let view = RecordView::parse(record.as_bytes()).ok()?;
         let fields = Fields::of(record);
         let (end, what) = match view.kind {
-            RecordKind::Intent => (end, What::Call(IntentFields::read(&fields, &view))),
+            RecordKind::Intent => (end, RowContent::Call(IntentFields::read(&fields, &view))),
             RecordKind::Outcome => {
                 let ended = OutcomeFields::read(index, record);
                 let text = if view.late {
@@ -218,16 +218,16 @@ impl<'a> EvidenceRow<'a> {
     /// Whether this is an allowed call without an outcome in the log.
     pub(super) fn is_open(&self) -> bool {
         match &self.what {
-            What::Call(call) => call.verdict == IntentDecision::Allow && self.end.is_none(),
-            What::Note { .. } => false,
+            RowContent::Call(call) => call.verdict == IntentDecision::Allow && self.end.is_none(),
+            RowContent::Note { .. } => false,
         }
     }
 
     /// The cells that have a value, with their column names.
     pub(super) fn cells(&self) -> Vec<(&'static str, Cell<'_>)> {
         let entry = match &self.what {
-            What::Call(_) => "call",
-            What::Note { kind, .. } => kind.name(),
+            RowContent::Call(_) => "call",
+            RowContent::Note { kind, .. } => kind.name(),
         };
         let mut cells = vec![
             ("entry", Cell::Text(entry.into())),
@@ -242,8 +242,8 @@ impl<'a> EvidenceRow<'a> {
             ("call", text(self.call.as_ref())),
         ]));
         match &self.what {
-            What::Call(call) => cells.extend(call.cells()),
-            What::Note {
+            RowContent::Call(call) => cells.extend(call.cells()),
+            RowContent::Note {
                 actor, text: of, ..
             } => {
                 cells.extend(present([("actor", text(actor.as_ref()))]));
@@ -360,8 +360,8 @@ fn text<'c>(text: Option<&'c Cow<'_, str>>) -> Option<Cell<'c>> {
     text.map(|text| Cell::Text(Cow::Borrowed(text.as_ref())))
 }
 
-fn note<'a>(view: &RecordView<'a>, actor: Option<Cow<'a, str>>, text: String) -> What<'a> {
-    What::Note {
+fn note<'a>(view: &RecordView<'a>, actor: Option<Cow<'a, str>>, text: String) -> RowContent<'a> {
+    RowContent::Note {
         kind: view.kind,
         actor,
         text,

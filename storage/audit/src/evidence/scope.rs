@@ -84,7 +84,7 @@ impl EvidenceScope {
     }
 
     /// Whether a grant was asked for that no record names.
-    pub(super) fn is_nobody(&self) -> bool {
+    pub(super) fn is_unnamed(&self) -> bool {
         self.grants.as_ref().is_some_and(BTreeSet::is_empty)
     }
 

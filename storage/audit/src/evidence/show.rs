@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_steers_a_line_is_written_out() {
+    fn control_characters_are_escaped() {
         assert_eq!(clean("a \"b\" é"), "a \"b\" é");
         assert_eq!(clean("\u{1b}[2J\u{202e}x\n"), "\\u001b[2J\\u202ex\\u000a");
     }

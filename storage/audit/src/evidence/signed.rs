@@ -7,9 +7,9 @@ use std::vec::Vec;
 
 use super::CHANGED;
 use crate::dir::{self, PartialRecords, Records};
-use crate::report::{Covered, Report};
+use crate::report::{CheckpointCoverage, Report};
 use crate::tree::{Hash, Tree, leaf_hash};
-use crate::verify::Stop;
+use crate::verify::VerifyFailure;
 
 /// The records under the checkpoint that a verification accepted, each with its index, in order.
 ///
@@ -32,7 +32,7 @@ enum SignedSource {
 impl SignedRecords {
     /// `report` is the result of [`dir::verify`] for `dir`: a log, an export or a partial export.
     pub fn open(dir: &Path, report: &Report) -> io::Result<Self> {
-        let Covered::To { size, root } = report.covered else {
+        let CheckpointCoverage::To { size, root } = report.covered else {
             return Err(io::Error::other("no trusted checkpoint covers the records"));
         };
         let source = if report.partial.is_some() {
@@ -86,6 +86,6 @@ fn changed() -> io::Error {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-pub(super) fn io_error(stop: Stop) -> io::Error {
+pub(super) fn io_error(stop: VerifyFailure) -> io::Error {
     io::Error::other(stop.0.1.to_string())
 }

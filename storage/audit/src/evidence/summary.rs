@@ -11,7 +11,7 @@ use super::show::{count, plural};
 use crate::read::fields::Fields;
 use crate::read::{RecordKind, RecordText, RecordView};
 use crate::record::Micros;
-use crate::report::{BookVerdict, Covered, TrustOrigin};
+use crate::report::{CheckpointCoverage, TrustOrigin, VerificationResult};
 use crate::time::day_of;
 use crate::verify::Depth;
 
@@ -126,10 +126,12 @@ impl SummaryPage {
             covers: covers(evidence),
             period: period(evidence),
             result: match evidence.report.verdict {
-                BookVerdict::Valid => "Verified",
-                BookVerdict::Exceptions => "Verified, with warnings",
-                BookVerdict::Diverged | BookVerdict::Tampered => "Verification failed",
-                BookVerdict::Incomplete | BookVerdict::Unreadable => "Not verified",
+                VerificationResult::Valid => "Verified",
+                VerificationResult::Exceptions => "Verified, with warnings",
+                VerificationResult::Diverged | VerificationResult::Tampered => {
+                    "Verification failed"
+                }
+                VerificationResult::Incomplete | VerificationResult::Unreadable => "Not verified",
             },
             oversight: [
                 ("Changes", changes(totals)),
@@ -234,7 +236,8 @@ fn not_checked(evidence: &Evidence) -> Vec<&'static str> {
     let report = &evidence.report;
     let partial = report.partial.as_ref();
     let trust = report.trust.as_ref();
-    let is_signed = matches!(report.covered, Covered::To { .. }) && report.depth == Depth::Full;
+    let is_signed =
+        matches!(report.covered, CheckpointCoverage::To { .. }) && report.depth == Depth::Full;
     let lines = [
         (
             !is_signed,

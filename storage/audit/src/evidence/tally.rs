@@ -27,7 +27,7 @@ pub(super) const BARS_MAX: u64 = 60;
 
 /// Calls that were allowed, and calls that were denied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct VerdictCounts {
+pub(super) struct DecisionCounts {
     pub(super) allowed: u64,
     pub(super) denied: u64,
 }
@@ -41,7 +41,7 @@ pub(super) struct GrantTotals {
     pub(super) first_gs: u64,
     pub(super) last_gs: u64,
     pub(super) gaps: u64,
-    pub(super) calls: VerdictCounts,
+    pub(super) calls: DecisionCounts,
     /// Allowed calls with an outcome, even if it came after the report's period.
     pub(super) ended: u64,
     pub(super) outcomes: u64,
@@ -82,7 +82,7 @@ struct UnendedIntent {
     bytes: u64,
 }
 
-impl VerdictCounts {
+impl DecisionCounts {
     pub(super) const fn total(self) -> u64 {
         self.allowed + self.denied
     }
@@ -194,8 +194,8 @@ impl EvidenceTotals {
             .extend(open.into_values().map(|open| (open.index, None)));
     }
 
-    pub(super) fn calls(&self) -> VerdictCounts {
-        let mut calls = VerdictCounts::default();
+    pub(super) fn calls(&self) -> DecisionCounts {
+        let mut calls = DecisionCounts::default();
         self.grants
             .values()
             .for_each(|ledger| calls.join(ledger.calls));
@@ -286,9 +286,9 @@ impl EvidenceTotals {
 /// Calls by name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CallsByName {
-    named: BTreeMap<String, VerdictCounts>,
+    named: BTreeMap<String, DecisionCounts>,
     /// The total for names that appeared after `NAMES_MAX` was reached.
-    others: VerdictCounts,
+    others: DecisionCounts,
 }
 
 impl CallsByName {
@@ -301,9 +301,9 @@ impl CallsByName {
     }
 
     /// The most frequent first, at most `limit` of them, and the sum of all others.
-    pub(super) fn top(&self, limit: usize) -> (Vec<(&str, VerdictCounts)>, VerdictCounts) {
+    pub(super) fn top(&self, limit: usize) -> (Vec<(&str, DecisionCounts)>, DecisionCounts) {
         let named = self.named.iter();
-        let mut named: Vec<(&str, VerdictCounts)> =
+        let mut named: Vec<(&str, DecisionCounts)> =
             named.map(|(name, of)| (name.as_str(), *of)).collect();
         named.sort_by_key(|(_, calls)| core::cmp::Reverse(calls.total()));
         let mut others = self.others;
@@ -318,7 +318,7 @@ impl CallsByName {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timeline {
     step: usize,
-    bars: BTreeMap<u64, VerdictCounts>,
+    bars: BTreeMap<u64, DecisionCounts>,
 }
 
 /// Bar lengths in seconds. Each divides the next, so that bars can be merged.
@@ -374,7 +374,7 @@ impl Timeline {
     }
 
     /// The position, start time and calls of each bar that is not empty.
-    pub(super) fn bars(&self) -> impl Iterator<Item = (u64, Micros, VerdictCounts)> {
+    pub(super) fn bars(&self) -> impl Iterator<Item = (u64, Micros, DecisionCounts)> {
         let first = self.bars.first_key_value().map_or(0, |(first, _)| *first);
         let step = self.step_us();
         let bars = self.bars.iter();

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::vec::Vec;
 
-use super::row::{EvidenceRow, IntentFields, What};
+use super::row::{EvidenceRow, IntentFields, RowContent};
 use super::show::{clean, count, plural};
 use super::summary::{SERVERS_MAX, SummaryPage, short_name};
 use super::tally::CallsByName;
@@ -99,11 +99,11 @@ fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
     write!(out, "{}", time::shown(row.t))?;
     let mut facts = Vec::new();
     match &row.what {
-        What::Note { kind, actor, text } => {
+        RowContent::Note { kind, actor, text } => {
             let actor = actor.as_deref().map_or(label, clean);
             writeln!(out, "  {}  {actor}: {}{unsigned}", kind.name(), clean(text))?;
         }
-        What::Call(call) => {
+        RowContent::Call(call) => {
             let (server, tool) = (clean(&call.server), clean(call.target()));
             let arguments = call.arguments();
             writeln!(

@@ -28,7 +28,7 @@ const UNITS: [(&[&str], u64); 7] = [
 
 /// A parsed time: an instant, or a whole day, month or year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct When {
+pub struct TimeInput {
     /// Inclusive.
     pub begin: Micros,
     /// Exclusive. For an instant, it equals `begin`.
@@ -37,11 +37,11 @@ pub struct When {
 
 /// The text is not a valid time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WhenError {
+pub struct TimeInputError {
     pub text: String,
 }
 
-impl fmt::Display for WhenError {
+impl fmt::Display for TimeInputError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -53,11 +53,11 @@ impl fmt::Display for WhenError {
     }
 }
 
-impl core::error::Error for WhenError {}
+impl core::error::Error for TimeInputError {}
 
-impl When {
+impl TimeInput {
     /// Parses a time. Relative times use this machine's clock.
-    pub fn read(text: &str) -> Result<Self, WhenError> {
+    pub fn read(text: &str) -> Result<Self, TimeInputError> {
         #[expect(
             clippy::disallowed_methods,
             reason = "who types `1h` means the clock on the wall"
@@ -68,7 +68,7 @@ impl When {
     }
 
     /// Parses a time, with relative times counted from `now`. The default time zone is UTC.
-    pub fn read_at(text: &str, now: Micros) -> Result<Self, WhenError> {
+    pub fn read_at(text: &str, now: Micros) -> Result<Self, TimeInputError> {
         let typed = text.trim().to_ascii_lowercase();
         let ago = typed.strip_prefix('-').unwrap_or(&typed);
         let ago = ago.strip_suffix("ago").unwrap_or(ago);
@@ -77,7 +77,7 @@ impl When {
             .or_else(|| word(&typed, now))
             .or_else(|| stamp(&typed))
             .or_else(|| calendar(&typed, now));
-        found.ok_or_else(|| WhenError {
+        found.ok_or_else(|| TimeInputError {
             text: text.to_owned(),
         })
     }
@@ -146,31 +146,31 @@ fn digits(text: &str, length: core::ops::RangeInclusive<usize>) -> Option<u64> {
     fits.then(|| text.parse().ok()).flatten()
 }
 
-fn word(text: &str, now: Micros) -> Option<When> {
+fn word(text: &str, now: Micros) -> Option<TimeInput> {
     let today = now.0 / DAY_US;
     let day = match text {
-        "now" => return Some(When::instant(now.0)),
+        "now" => return Some(TimeInput::instant(now.0)),
         "today" => today,
         "tomorrow" => today.checked_add(1)?,
         "yesterday" => today.checked_sub(1)?,
         _ => return None,
     };
-    When::days(day, day.checked_add(1)?)
+    TimeInput::days(day, day.checked_add(1)?)
 }
 
 /// Parses a Unix timestamp in seconds, milliseconds or microseconds.
-fn stamp(text: &str) -> Option<When> {
+fn stamp(text: &str) -> Option<TimeInput> {
     let number = digits(text.strip_prefix('@').unwrap_or(text), 10..=16)?;
     match text.len() {
-        10..=11 => number.checked_mul(SECOND_US).map(When::instant),
-        13..=14 => number.checked_mul(1_000).map(When::instant),
-        16..=17 => Some(When::instant(number)),
+        10..=11 => number.checked_mul(SECOND_US).map(TimeInput::instant),
+        13..=14 => number.checked_mul(1_000).map(TimeInput::instant),
+        16..=17 => Some(TimeInput::instant(number)),
         _ => None,
     }
 }
 
 /// A date with or without a time, or a time of today.
-fn calendar(text: &str, now: Micros) -> Option<When> {
+fn calendar(text: &str, now: Micros) -> Option<TimeInput> {
     let end_of_date = text.find(['t', ' ']).unwrap_or(text.len());
     let (date, clock) = text.split_at(end_of_date);
     if date.contains(':') {
@@ -188,7 +188,7 @@ fn calendar(text: &str, now: Micros) -> Option<When> {
 }
 
 /// A day, `2026-06-30` or `20260630`, a month, `2026-06`, or a year.
-fn day(date: &str) -> Option<When> {
+fn day(date: &str) -> Option<TimeInput> {
     let of_one_piece = date.len() == 8 && digits(date, 8..=8).is_some();
     let mut parts = date.split(['-', '/', '.']);
     let [year, month, day] = if of_one_piece {
@@ -202,7 +202,7 @@ fn day(date: &str) -> Option<When> {
     let year = digits(year?, 4..=4).filter(|year| *year >= 1970)?;
     let number = |part: Option<&str>| part.map(|part| digits(part, 1..=2));
     match (number(month), number(day)) {
-        (None, _) => When::days(time::days(year, 1, 1)?, time::days(year + 1, 1, 1)?),
+        (None, _) => TimeInput::days(time::days(year, 1, 1)?, time::days(year + 1, 1, 1)?),
         (Some(month), None) => {
             let month = month?;
             let next = if month == 12 {
@@ -210,17 +210,17 @@ fn day(date: &str) -> Option<When> {
             } else {
                 (year, month + 1)
             };
-            When::days(time::days(year, month, 1)?, time::days(next.0, next.1, 1)?)
+            TimeInput::days(time::days(year, month, 1)?, time::days(next.0, next.1, 1)?)
         }
         (Some(month), Some(day)) => {
             let day = time::days(year, month?, day?)?;
-            When::days(day, day + 1)
+            TimeInput::days(day, day + 1)
         }
     }
 }
 
 /// `14:00`, `14:00:00.5+02:00`: an instant of the day that begins at `midnight`.
-fn instant(midnight: u64, text: &str) -> Option<When> {
+fn instant(midnight: u64, text: &str) -> Option<TimeInput> {
     let end = text.find(|c: char| !c.is_ascii_digit() && !matches!(c, ':' | '.' | ','));
     let (clock, zone) = text.split_at(end.unwrap_or(text.len()));
     let (clock, fraction) = clock.split_once(['.', ',']).unwrap_or((clock, "0"));
@@ -241,7 +241,7 @@ fn instant(midnight: u64, text: &str) -> Option<When> {
     } else {
         local.checked_add(offset)
     };
-    utc.map(When::instant)
+    utc.map(TimeInput::instant)
 }
 
 /// Whether a zone is ahead of UTC, and by how much.
@@ -271,12 +271,12 @@ mod tests {
     const NOW: u64 = 1_780_000_000_000_000;
 
     fn read(text: &str) -> Option<(u64, u64)> {
-        let read = When::read_at(text, Micros(NOW)).ok();
+        let read = TimeInput::read_at(text, Micros(NOW)).ok();
         read.map(|when| (when.begin.0, when.end.0 - when.begin.0))
     }
 
     #[test]
-    fn a_duration_is_so_long_ago() {
+    fn a_duration_counts_back_from_now() {
         for (text, us) in [
             ("1h", HOUR_US),
             ("-1h", HOUR_US),
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_refused_and_told_what_is() {
+    fn invalid_times_are_rejected_with_examples() {
         for bad in [
             "",
             "soon",
@@ -384,7 +384,7 @@ mod tests {
         ] {
             assert_eq!(read(bad), None, "{bad}");
         }
-        let error = When::read_at("soon\u{1b}", Micros(NOW))
+        let error = TimeInput::read_at("soon\u{1b}", Micros(NOW))
             .unwrap_err()
             .to_string();
         assert!(

@@ -3,7 +3,7 @@
 use crate::encode::{is_escaped, plain_prefix};
 use crate::limits::INTEGER_MAX;
 
-use super::newer::Newer;
+use super::newer::UnknownFieldState;
 use super::{RecordError, RecordText};
 
 /// Reads a record from its beginning to its end.
@@ -11,7 +11,7 @@ pub(super) struct RecordCursor<'a> {
     pub(super) rest: &'a str,
     length: usize,
     /// The state for skipping unknown fields; set from record version 2 on.
-    pub(super) newer: Option<Newer>,
+    pub(super) newer: Option<UnknownFieldState>,
 }
 
 /// Methods that take a name are inlined, so that names are compared as constants.

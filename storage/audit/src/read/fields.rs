@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_found_whatever_stands_in_the_texts_before() {
+    fn field_lookup_ignores_lookalikes_in_strings_and_nested_objects() {
         let record = concat!(
             r#"{"v":1,"a":"\",\"b\":\"no","o":{"b":"inner","n":7},"#,
             r#""l":["x,","]"],"b":"yes","big":"9007199254740993"}"#

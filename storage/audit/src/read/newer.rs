@@ -14,7 +14,7 @@ const EXPONENT_DIGITS_MAX: usize = 2;
 /// The state for reading a record that may have unknown fields. Each list of names is one string,
 /// separated by spaces.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Newer {
+pub(super) struct UnknownFieldState {
     /// The known names: of the current object, of the record's `verdict` or `event`, and of every
     /// record.
     known: [&'static str; 3],
@@ -26,7 +26,7 @@ pub(super) struct Newer {
     pub(super) passed: u32,
 }
 
-impl Newer {
+impl UnknownFieldState {
     pub(super) fn of(kind: RecordKind) -> Self {
         let names = MEMBERS.get(kind as usize).copied().unwrap_or_default();
         Self {
@@ -119,7 +119,7 @@ impl<'a> RecordCursor<'a> {
         self.token("}")?;
         if let Some((newer, around)) = self.newer.as_mut().zip(around) {
             let passed = newer.passed;
-            *newer = Newer { passed, ..around };
+            *newer = UnknownFieldState { passed, ..around };
         }
         Some(found)
     }
@@ -144,7 +144,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     /// The input after the next field, if that field is complete and unknown.
-    fn behind_unknown(&self, newer: &mut Newer) -> Option<&'a str> {
+    fn behind_unknown(&self, newer: &mut UnknownFieldState) -> Option<&'a str> {
         let mut c = Self::new(self.rest.strip_prefix(',')?);
         let name = c.value_text()?;
         if newer.knows(name.raw()) {

@@ -3,10 +3,10 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Stop, Verifier};
+use super::{Verifier, VerifyFailure};
 use crate::check::Check;
 use crate::note::{Checkpoint, Note, NoteError, VerifierKey};
-use crate::report::BookVerdict;
+use crate::report::VerificationResult;
 use crate::tree::Hash;
 use crate::trust::Trust;
 
@@ -38,15 +38,15 @@ pub struct VerifiedCheckpoint {
     quorate: bool,
     pub(super) holder: CheckpointHolder,
     /// Set if no key in the trust file has signed the checkpoint.
-    doubt: Option<Doubt>,
+    doubt: Option<UntrustedCheckpoint>,
 }
 
 /// A checkpoint of the directory that no key in the trust file has signed. If the log's records
 /// explain its key, it is not tampering; the checkpoint just does not count.
 #[derive(Clone, Debug)]
-struct Doubt {
+struct UntrustedCheckpoint {
     /// The fault to report if the records do not explain it.
-    stop: Stop,
+    stop: VerifyFailure,
     note: Vec<u8>,
 }
 
@@ -70,13 +70,13 @@ impl VerifiedCheckpoint {
     }
 
     /// The fault for a log whose root differs from this checkpoint's.
-    pub(crate) fn contradicts(&self) -> Stop {
+    pub(crate) fn contradicts(&self) -> VerifyFailure {
         let verdict = match self.holder {
-            CheckpointHolder::Auditor => BookVerdict::Diverged,
-            CheckpointHolder::Directory => BookVerdict::Tampered,
+            CheckpointHolder::Auditor => VerificationResult::Diverged,
+            CheckpointHolder::Directory => VerificationResult::Tampered,
         };
         let size = self.checkpoint.size;
-        Stop::at_file(verdict, &self.file, Check::Root { size })
+        VerifyFailure::at_file(verdict, &self.file, Check::Root { size })
     }
 
     /// Its origin, if a key of the trust file has signed it.
@@ -91,18 +91,18 @@ impl VerifiedCheckpoint {
         &self,
         trust: &Trust,
         origin: Option<&str>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), VerifyFailure> {
         let own = &*self.checkpoint.origin;
         let (verdict, check) = match (&self.doubt, self.holder) {
             (Some(_), _) if origin.is_none() && !trust.names(own) => {
-                (BookVerdict::Unreadable, Check::OtherLog)
+                (VerificationResult::Unreadable, Check::OtherLog)
             }
             (Some(doubt), _) => return Err(doubt.stop.clone()),
             (None, _) if origin.is_none_or(|origin| origin == own) => return Ok(()),
-            (None, CheckpointHolder::Auditor) => (BookVerdict::Unreadable, Check::Origin),
-            (None, CheckpointHolder::Directory) => (BookVerdict::Tampered, Check::Origin),
+            (None, CheckpointHolder::Auditor) => (VerificationResult::Unreadable, Check::Origin),
+            (None, CheckpointHolder::Directory) => (VerificationResult::Tampered, Check::Origin),
         };
-        Err(Stop::at_file(verdict, &self.file, check))
+        Err(VerifyFailure::at_file(verdict, &self.file, check))
     }
 
     /// Its size, if the directory holds it.
@@ -118,11 +118,15 @@ impl NoteFile {
         &self,
         trust: &Trust,
         holder: CheckpointHolder,
-    ) -> Result<VerifiedCheckpoint, Stop> {
+    ) -> Result<VerifiedCheckpoint, VerifyFailure> {
         let failed = |check| match holder {
             // An invalid checkpoint from the auditor is no evidence against the log.
-            CheckpointHolder::Auditor => Stop::at_file(BookVerdict::Unreadable, &self.file, check),
-            CheckpointHolder::Directory => Stop::at_file(BookVerdict::Tampered, &self.file, check),
+            CheckpointHolder::Auditor => {
+                VerifyFailure::at_file(VerificationResult::Unreadable, &self.file, check)
+            }
+            CheckpointHolder::Directory => {
+                VerifyFailure::at_file(VerificationResult::Tampered, &self.file, check)
+            }
         };
         let note = Note::parse(&self.bytes).map_err(|error| failed(Check::Note(error)))?;
         let checkpoint = trust
@@ -147,7 +151,7 @@ impl NoteFile {
 
     /// As [`NoteFile::open`], for the directory's own checkpoints. If the only fault is the lack of
     /// a trusted signature, the decision is deferred until the log reaches that size.
-    pub(crate) fn open_own(&self, trust: &Trust) -> Result<VerifiedCheckpoint, Stop> {
+    pub(crate) fn open_own(&self, trust: &Trust) -> Result<VerifiedCheckpoint, VerifyFailure> {
         self.open(trust, CheckpointHolder::Directory)
             .or_else(|stop| {
                 let is_strange = matches!(
@@ -168,15 +172,15 @@ impl NoteFile {
                     checkpoint,
                     quorate: false,
                     holder: CheckpointHolder::Directory,
-                    doubt: Some(Doubt { stop, note }),
+                    doubt: Some(UntrustedCheckpoint { stop, note }),
                 })
             })
     }
 }
 
-impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
+impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'_, N> {
     /// Checks that all checkpoints have one origin: the directory's, or else the auditor's.
-    pub(super) fn agree_on_origin(&mut self) -> Result<(), Stop> {
+    pub(super) fn agree_on_origin(&mut self) -> Result<(), VerifyFailure> {
         let signed = || self.held.iter().filter(|held| held.doubt.is_none());
         let first = signed().max_by_key(|held| held.holder);
         let first = first.map(|held| held.checkpoint.origin.clone());
@@ -186,17 +190,17 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         for held in signed() {
             if self.origin.as_ref() != Some(&held.checkpoint.origin) {
                 let verdict = match held.holder {
-                    CheckpointHolder::Auditor => BookVerdict::Unreadable,
-                    CheckpointHolder::Directory => BookVerdict::Tampered,
+                    CheckpointHolder::Auditor => VerificationResult::Unreadable,
+                    CheckpointHolder::Directory => VerificationResult::Tampered,
                 };
-                return Err(Stop::at_file(verdict, &held.file, Check::Origin));
+                return Err(VerifyFailure::at_file(verdict, &held.file, Check::Origin));
             }
         }
         Ok(())
     }
 
     /// Compares with every checkpoint of the size that was reached.
-    pub(super) fn checkpoints(&mut self) -> Result<(), Stop> {
+    pub(super) fn checkpoints(&mut self) -> Result<(), VerifyFailure> {
         let size = self.report.records;
         if size != self.watch {
             return Ok(());
@@ -208,8 +212,8 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
                 return Err(held.contradicts());
             }
             if !self.last_is_seal {
-                return Err(Stop::at_file(
-                    BookVerdict::Tampered,
+                return Err(VerifyFailure::at_file(
+                    VerificationResult::Tampered,
                     &held.file,
                     Check::CheckpointSeal,
                 ));
@@ -243,8 +247,8 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
 
     /// Checks whether the log explains why no trusted key has signed a checkpoint: the trust file
     /// may be for another log, or for a time when this log had another key.
-    fn explain(&mut self, held: &VerifiedCheckpoint) -> Result<(), Stop> {
-        let Some(Doubt { stop, note }) = &held.doubt else {
+    fn explain(&mut self, held: &VerifiedCheckpoint) -> Result<(), VerifyFailure> {
+        let Some(UntrustedCheckpoint { stop, note }) = &held.doubt else {
             return Ok(());
         };
         let origin = &held.checkpoint.origin;
@@ -252,7 +256,11 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         if self.origin.is_none() && !self.trust.names(origin) {
             self.report.origin = Some(origin.clone());
             let check = Check::OtherLog;
-            return Err(Stop::at_file(BookVerdict::Unreadable, &held.file, check));
+            return Err(VerifyFailure::at_file(
+                VerificationResult::Unreadable,
+                &held.file,
+                check,
+            ));
         }
         let key = self.log_key.as_deref().map(VerifierKey::parse);
         let key = key.and_then(Result::ok).filter(|key| key.name() == origin);
@@ -269,7 +277,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
 
     /// Accepts the checkpoints reached in a chain-only verification. Their signatures are verified,
     /// but their roots are not compared with the records.
-    pub(super) fn checkpoints_of_chain(&mut self) -> Result<(), Stop> {
+    pub(super) fn checkpoints_of_chain(&mut self) -> Result<(), VerifyFailure> {
         while self.watch <= self.report.records {
             let size = self.watch;
             for held in self.due(size)? {
@@ -283,7 +291,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
 
     /// The checkpoints of this size. The auditor's comes first: if two signed checkpoints disagree,
     /// the log has diverged.
-    fn due(&mut self, size: u64) -> Result<Vec<VerifiedCheckpoint>, Stop> {
+    fn due(&mut self, size: u64) -> Result<Vec<VerifiedCheckpoint>, VerifyFailure> {
         let of_size = |held: &&VerifiedCheckpoint| held.checkpoint.size == size;
         let mut due: Vec<VerifiedCheckpoint> = self.held.iter().filter(of_size).cloned().collect();
         due.sort_by_key(|held| held.holder);
@@ -298,7 +306,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         Ok(due)
     }
 
-    pub(super) fn load_note(&mut self) -> Result<(), Stop> {
+    pub(super) fn load_note(&mut self) -> Result<(), VerifyFailure> {
         let Some(file) = self.notes.next().transpose()? else {
             return Ok(());
         };
@@ -306,14 +314,18 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         let size = opened.checkpoint.size;
         if size <= self.note_size {
             let check = Check::CheckpointName { size };
-            return Err(Stop::at_file(BookVerdict::Tampered, &file.file, check));
+            return Err(VerifyFailure::at_file(
+                VerificationResult::Tampered,
+                &file.file,
+                check,
+            ));
         }
         self.note_size = size;
         let origin = &opened.checkpoint.origin;
         let is_signed = opened.doubt.is_none();
         if is_signed && self.origin.get_or_insert_with(|| origin.clone()) != origin {
-            return Err(Stop::at_file(
-                BookVerdict::Tampered,
+            return Err(VerifyFailure::at_file(
+                VerificationResult::Tampered,
                 &file.file,
                 Check::Origin,
             ));

@@ -5,18 +5,18 @@ use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 
-use super::{Depth, NoteFile, Stop, Verifier, VerifyExtent};
+use super::{Depth, NoteFile, Verifier, VerifyExtent, VerifyFailure};
 use crate::check::Check;
 use crate::layout::{SEGMENTS, segment_name};
-use crate::report::{BookVerdict, Covered};
+use crate::report::{CheckpointCoverage, VerificationResult};
 
 /// A fault in the tiles of a pruned log. It is reported only if no tampering is found.
 #[derive(Clone, Debug)]
 pub enum TileFault {
     /// The tiles do not give the tree of the pruned records, so no root can be compared.
-    NoTree(Stop),
+    NoTree(VerifyFailure),
     /// The tiles do not link a checkpoint from the pruned range to the tree.
-    OldCheckpoint(Stop),
+    OldCheckpoint(VerifyFailure),
 }
 
 /// The verifier's state about the pruned records.
@@ -38,7 +38,7 @@ impl PruningFacts {
     }
 }
 
-impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
+impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'_, N> {
     /// Sets the facts about the skipped records: the origin in the log's signed checkpoints, and
     /// any fault of the tiles. Call before the first segment.
     pub fn know(&mut self, origin: Option<String>, tiles: Option<TileFault>) {
@@ -48,12 +48,12 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
 
     /// Fails if the log's beginning is missing and no record allows that, even if verification is
     /// otherwise inconclusive. Then reports any fault of the tiles.
-    pub(super) fn check_beginning(&mut self) -> Result<(), Stop> {
+    pub(super) fn check_beginning(&mut self) -> Result<(), VerifyFailure> {
         let first = Some(self.report.first_record);
         let is_missing = if self.pruning.has_tree() {
             self.extent == VerifyExtent::Pruned
                 && self.depth == Depth::Full
-                && matches!(self.report.covered, Covered::To { .. })
+                && matches!(self.report.covered, CheckpointCoverage::To { .. })
                 && self.pruning.signed < first
                 && !self.pruning.is_in_doubt
         } else {
@@ -69,7 +69,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
     }
 
     /// Names the first record that is missing.
-    fn missing_beginning(&self) -> Stop {
+    fn missing_beginning(&self) -> VerifyFailure {
         let first = self.report.first_record;
         let allowed = if self.pruning.has_tree() {
             self.pruning.signed
@@ -77,7 +77,8 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
             self.pruning.declared
         };
         let file = format!("{SEGMENTS}/{}", segment_name(first));
-        let mut stop = Stop::at_file(BookVerdict::Tampered, &file, Check::SegmentName);
+        let mut stop =
+            VerifyFailure::at_file(VerificationResult::Tampered, &file, Check::SegmentName);
         stop.0.1.record = Some(allowed.unwrap_or(0));
         stop.because(if self.pruning.declared >= Some(first) {
             "a `prune` record allows deleting older records, but no trusted checkpoint covers \

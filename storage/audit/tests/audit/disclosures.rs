@@ -11,14 +11,14 @@ use tollbook_audit::note::{NodeKey, Note, VerifierKey};
 use tollbook_audit::record::{IntentRecord, OutcomeRecord, Verdict};
 use tollbook_audit::trust::Trust;
 
-use crate::book::{Book, call_id, intent, key, trust};
+use crate::audit_log::{AuditLog, call_id, intent, key, trust};
 use crate::files::Folder;
 
 pub(crate) const DAY_KEY: [u8; 32] = [5; 32];
 
 /// A log with one call that has commitments to its amount and its response.
-pub(crate) fn committed() -> (Book, String) {
-    let mut book = Book::new();
+pub(crate) fn committed() -> (AuditLog, String) {
+    let mut audit_log = AuditLog::new();
     let call = call_id(1);
     let to = |path, value: &str| {
         hex(&commit(
@@ -32,7 +32,7 @@ pub(crate) fn committed() -> (Book, String) {
         commitments,
         ..intent(1, Verdict::Allow)
     };
-    book.entry(&[(Some(&call), Record::Intent(asked))]);
+    audit_log.entry(&[(Some(&call), Record::Intent(asked))]);
     let reply = to(REPLY, r#"{"ok":true}"#);
     let ended = OutcomeRecord {
         inspection: Default::default(),
@@ -48,13 +48,13 @@ pub(crate) fn committed() -> (Book, String) {
         result_commitment: Some(&reply),
         credentials: &[],
     };
-    book.entry(&[(Some(&call), Record::Outcome(ended))]);
-    book.checkpoint();
-    (book, call)
+    audit_log.entry(&[(Some(&call), Record::Outcome(ended))]);
+    audit_log.checkpoint();
+    (audit_log, call)
 }
 
 #[test]
-fn commitments_are_as_the_format_has_them() {
+fn commitments_match_the_format_specification() {
     let call = "01890a5d-ac96-774b-bcce-b302099a8057";
     let opened = Openings::new(&DAY_KEY, call).of("args.amount");
     let salt = blake3::keyed_hash(&DAY_KEY, call.as_bytes());
@@ -68,9 +68,9 @@ fn commitments_are_as_the_format_has_them() {
 }
 
 #[test]
-fn one_value_of_a_call_is_shown_and_no_other_passes_for_it() {
-    let (book, call) = committed();
-    let folder = Folder::of("disclosed", &book);
+fn a_disclosure_confirms_only_its_own_value() {
+    let (audit_log, call) = committed();
+    let folder = Folder::of("disclosed", &audit_log);
     let disclosed = |path: &str, wanted: RecordToProve| Disclosure {
         path: path.to_owned(),
         opening: Openings::new(&DAY_KEY, &call).of(path),
@@ -113,21 +113,21 @@ fn with_witness(witness: &VerifierKey) -> String {
 }
 
 #[test]
-fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
-    let mut book = Book::new();
-    book.call(1);
-    book.checkpoint();
-    let folder = Folder::of("witnessed", &book);
+fn a_witness_cosigns_consistent_checkpoints_and_saves_evidence_of_forks() {
+    let mut audit_log = AuditLog::new();
+    audit_log.call(1);
+    audit_log.checkpoint();
+    let folder = Folder::of("witnessed", &audit_log);
     let at = |name: &str| folder.root.join(name);
     let (key, kept, policy) = (at("witness.key"), at("kept"), at("trust.policy"));
-    let witness = dir::make_witness_key(&key, "witness.example/w").unwrap();
+    let witness = dir::create_witness_key(&key, "witness.example/w").unwrap();
     assert!(
-        dir::make_witness_key(&key, "witness.example/w").is_err(),
+        dir::create_witness_key(&key, "witness.example/w").is_err(),
         "never over a key"
     );
     let ask = |known: bool| {
         let known = known.then_some(kept.as_path());
-        let request = dir::prove_growth(&folder.root, known).unwrap();
+        let request = dir::prove_consistency(&folder.root, known).unwrap();
         dir::cosign(&request.to_string(), &policy, &kept, &key)
     };
     let first = ask(false).unwrap();
@@ -140,9 +140,9 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
     assert_eq!(fs::read_to_string(&kept).unwrap(), first);
     assert!(matches!(ask(false), Err(WitnessError::Behind { kept: 8 })));
 
-    book.call(2);
-    let checkpoint = book.checkpoint();
-    folder.write(&book);
+    audit_log.call(2);
+    let checkpoint = audit_log.checkpoint();
+    folder.write(&audit_log);
     let second = ask(true).unwrap();
     folder.put("with.policy", with_witness(&witness).as_bytes());
     let attach = |note: &str| dir::attach(&folder.root, note, &at("with.policy"));
@@ -155,7 +155,7 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
     let own = fs::read_to_string(&key).unwrap();
     let own = NodeKey::parse(own.trim_end()).unwrap();
     attach(&(second.clone() + &own.cosign(&checkpoint, 1))).unwrap();
-    let newest = dir::prove_growth(&folder.root, None).unwrap().note;
+    let newest = dir::prove_consistency(&folder.root, None).unwrap().note;
     assert!(counts(&newest), "it stands beside the log's own signature");
     assert_eq!(
         dir::verify(&folder.root, &dir::VerifyOptions::default())
@@ -164,12 +164,12 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
     );
 
     // A fork: another log with the same origin and key.
-    let mut other = Book::new();
+    let mut other = AuditLog::new();
     (3..6).for_each(|call| other.call(call));
     other.checkpoint();
     let fork = Folder::of("forked", &other);
-    let mut request = dir::prove_growth(&fork.root, None).unwrap();
-    request.old = book.head.size();
+    let mut request = dir::prove_consistency(&fork.root, None).unwrap();
+    request.old = audit_log.head.size();
     let forked = dir::cosign(&request.to_string(), &policy, &kept, &key);
     let Err(WitnessError::Forked {
         evidence,
@@ -183,7 +183,7 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
     assert_eq!(fs::read_to_string(&kept).unwrap(), second);
 
     // Even with nearly the maximum of unknown signatures, the saved checkpoint stays readable.
-    let mut request = dir::prove_growth(&folder.root, Some(&kept)).unwrap();
+    let mut request = dir::prove_consistency(&folder.root, Some(&kept)).unwrap();
     let strangers = (0..60).map(|at| format!("— stranger{at} AAAAAAAA\n"));
     request.note.extend(strangers);
     dir::cosign(&request.to_string(), &policy, &kept, &key).unwrap();
@@ -192,16 +192,16 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
 
 /// Of two concurrent requests for different histories of one size, exactly one is cosigned.
 #[test]
-fn a_witness_that_is_asked_twice_at_once_vouches_for_one_history() {
+fn concurrent_requests_get_only_one_history_cosigned() {
     let folder = Folder::new("raced");
     let at = |name: &str| folder.root.join(name);
-    dir::make_witness_key(&at("witness.key"), "witness.example/w").unwrap();
+    dir::create_witness_key(&at("witness.key"), "witness.example/w").unwrap();
     for call in [1, 2] {
-        let mut book = Book::new();
-        book.call(call);
-        book.checkpoint();
-        let side = Folder::of(&format!("raced-{call}"), &book);
-        let request = dir::prove_growth(&side.root, None).unwrap();
+        let mut audit_log = AuditLog::new();
+        audit_log.call(call);
+        audit_log.checkpoint();
+        let side = Folder::of(&format!("raced-{call}"), &audit_log);
+        let request = dir::prove_consistency(&side.root, None).unwrap();
         folder.put(&format!("request-{call}"), request.to_string().as_bytes());
     }
     for round in 0..20 {

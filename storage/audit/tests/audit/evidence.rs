@@ -7,14 +7,16 @@ use std::process::{Command, Output};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::evidence::{self, Evidence, EvidenceQuery, ExportError, Format, WantedError};
+use tollbook_audit::evidence::{
+    self, Evidence, EvidenceQuery, EvidenceQueryError, ExportError, Format,
+};
 use tollbook_audit::record::{
     AdminRecord, DenyAuth, IntentRecord, PolicyRef, RefusedRecord, Verdict as Decision,
 };
-use tollbook_audit::report::{BookVerdict, Strictness};
+use tollbook_audit::report::{Strictness, VerificationResult};
 use tollbook_audit::{Record, hex};
 
-use crate::book::{Book, START, call_id, intent, outcome_of};
+use crate::audit_log::{AuditLog, START, call_id, intent, outcome_of};
 use crate::files::Folder;
 
 const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
@@ -76,18 +78,18 @@ fn admin(action: &'static str, target: &'static str) -> Record<'static> {
 }
 
 /// One of everything that a report shows, over four hours; two calls end in another order.
-fn everything() -> Book {
-    let mut book = Book::new();
-    book.published = true;
-    book.entry(&[(None, admin("server_put", "s"))]);
-    book.entry(&[(None, admin("grant_put", "Gr4nt0000001"))]);
-    book.entry(&[(None, admin("policy_put", "payments"))]);
-    book.entry(&[(None, admin("policy_put", "unrelated"))]);
-    book.listed();
+fn everything() -> AuditLog {
+    let mut audit_log = AuditLog::new();
+    audit_log.published = true;
+    audit_log.entry(&[(None, admin("server_put", "s"))]);
+    audit_log.entry(&[(None, admin("grant_put", "Gr4nt0000001"))]);
+    audit_log.entry(&[(None, admin("policy_put", "payments"))]);
+    audit_log.entry(&[(None, admin("policy_put", "unrelated"))]);
+    audit_log.listed();
     for call in 1..4 {
-        book.meta.wall_us.0 += 3_600_000_000;
+        audit_log.meta.wall_us.0 += 3_600_000_000;
         let id = call_id(call);
-        book.gs += 1;
+        audit_log.gs += 1;
         let of_call = IntentRecord {
             owner: Some("alice"),
             client: "some-agent 1.0",
@@ -98,18 +100,18 @@ fn everything() -> Book {
                 revision: 1,
                 digest: "00",
             }),
-            ..intent(book.gs, Decision::Allow)
+            ..intent(audit_log.gs, Decision::Allow)
         };
-        book.entry(&[(Some(&id), Record::Intent(of_call))]);
+        audit_log.entry(&[(Some(&id), Record::Intent(of_call))]);
     }
-    book.denied(&call_id(4));
-    book.outcome(&call_id(2), "ok", false);
-    book.outcome(&call_id(1), "unknown", false);
-    book.checkpoint();
-    book.outcome(&call_id(1), "ok", true);
-    book.gs += 1;
+    audit_log.denied(&call_id(4));
+    audit_log.outcome(&call_id(2), "ok", false);
+    audit_log.outcome(&call_id(1), "unknown", false);
+    audit_log.checkpoint();
+    audit_log.outcome(&call_id(1), "ok", true);
+    audit_log.gs += 1;
     let refused = RefusedRecord {
-        gs: book.gs,
+        gs: audit_log.gs,
         grant: "Gr4nt0000001",
         reason: "record_budget",
         count: 12,
@@ -120,15 +122,15 @@ fn everything() -> Book {
         grant: Some("Gr4nt0000001"),
         count: 1,
     };
-    book.entry(&[
+    audit_log.entry(&[
         (None, Record::Refused(refused)),
         (None, Record::DenyAuth(deny_auth)),
     ]);
-    book
+    audit_log
 }
 
 #[test]
-fn reports_are_as_they_were() {
+fn reports_match_their_golden_files() {
     let folder = Folder::of("golden", &everything());
     let evidence = report(&folder, &EvidenceQuery::default());
     for format in Format::ALL {
@@ -142,8 +144,8 @@ fn reports_are_as_they_were() {
             .and_then(|(from, to)| text.get(from..to))
             .unwrap_or("");
         let text = text.replacen(style, "", usize::from(!style.is_empty()));
-        let program = concat!("tollbook-audit ", env!("CARGO_PKG_VERSION"));
-        let text = text.replace(program, "tollbook-audit VERSION");
+        let executable = concat!("tollbook-audit ", env!("CARGO_PKG_VERSION"));
+        let text = text.replace(executable, "tollbook-audit VERSION");
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/audit/golden");
         let path = path.join(format!("evidence.{}", format.name()));
         if std::env::var_os(WRITE).is_some() {
@@ -164,7 +166,7 @@ fn put(folder: &Folder, text: &str) -> PathBuf {
 }
 
 #[test]
-fn calls_stand_in_order_with_their_outcomes() {
+fn calls_are_listed_in_order_with_their_outcomes() {
     let folder = Folder::of("order", &everything());
     let csv = written(&report(&folder, &of_grant("ci-bot")), Format::Csv);
     let entries = column(&csv, "entry");
@@ -182,13 +184,13 @@ fn calls_stand_in_order_with_their_outcomes() {
     // The ID selects the same grant. An unknown grant gives a warning, not just an empty report.
     let by_id = written(&report(&folder, &of_grant("Gr4nt0000001")), Format::Csv);
     assert_eq!(by_id, csv);
-    let nobody = written(&report(&folder, &of_grant("ci-bto")), Format::Csv);
-    assert!(column(&nobody, "entry").contains(&"warning".to_owned()));
-    assert!(!column(&nobody, "entry").contains(&"call".to_owned()));
+    let unknown = written(&report(&folder, &of_grant("ci-bto")), Format::Csv);
+    assert!(column(&unknown, "entry").contains(&"warning".to_owned()));
+    assert!(!column(&unknown, "entry").contains(&"call".to_owned()));
 }
 
 #[test]
-fn a_time_has_the_calls_that_began_in_it() {
+fn a_period_includes_the_calls_that_began_in_it() {
     let folder = Folder::of("range", &everything());
     let at = |hour: u64| format!("2026-05-28T{:02}:26:40Z", 20 + hour);
     assert_eq!(START, 1_780_000_000_000_000, "2026-05-28T20:26:40Z");
@@ -205,9 +207,9 @@ fn a_time_has_the_calls_that_began_in_it() {
     let csv = written(&report(&folder, &day), Format::Csv);
     assert_eq!(column(&csv, "record").len(), 12);
     let backwards = EvidenceQuery::new(None, Some("2026-05-29"), Some("2026-05-28"));
-    assert_eq!(backwards, Err(WantedError::Order));
+    assert_eq!(backwards, Err(EvidenceQueryError::Order));
     let vague = EvidenceQuery::new(None, Some("may"), None);
-    assert!(matches!(vague, Err(WantedError::Time { .. })));
+    assert!(matches!(vague, Err(EvidenceQueryError::Time { .. })));
 }
 
 const HOSTILE: [&str; 8] = [
@@ -222,15 +224,15 @@ const HOSTILE: [&str; 8] = [
 ];
 
 /// A log with the hostile texts in every text field.
-fn hostile() -> Book {
-    let mut book = Book::new();
-    book.publish();
+fn hostile() -> AuditLog {
+    let mut audit_log = AuditLog::new();
+    audit_log.publish();
     for (number, text) in (0..).zip(HOSTILE) {
-        book.entry(&[
+        audit_log.entry(&[
             (None, admin("server_put", text)),
             (None, admin("policy_put", text)),
         ]);
-        book.gs += 1;
+        audit_log.gs += 1;
         let deny = Decision::Deny {
             rule: text,
             pointer: Some(text),
@@ -252,7 +254,7 @@ fn hostile() -> Book {
             tool: Some(text),
             policy: Some(policy),
             argument_keys: &[text, text],
-            ..intent(book.gs, deny)
+            ..intent(audit_log.gs, deny)
         };
         let of_admin = AdminRecord {
             actor: text,
@@ -265,22 +267,22 @@ fn hostile() -> Book {
             fields: &[],
         };
         let id = call_id(number);
-        book.entry(&[
+        audit_log.entry(&[
             (Some(&id), Record::Intent(of_call)),
             (None, Record::Admin(of_admin)),
         ]);
     }
-    book.checkpoint();
-    book
+    audit_log.checkpoint();
+    audit_log
 }
 
 #[test]
-fn hostile_names_steer_no_reader() {
+fn hostile_names_are_escaped_in_every_format() {
     let folder = Folder::of("hostile", &hostile());
     let evidence = report(&folder, &EvidenceQuery::default());
     assert_eq!(
         outcome_of(evidence.verification()),
-        (BookVerdict::Valid, "")
+        (VerificationResult::Valid, "")
     );
     for format in Format::ALL {
         let text = written(&evidence, format);
@@ -316,7 +318,7 @@ fn hostile_names_steer_no_reader() {
 }
 
 #[test]
-fn a_log_of_nothing_has_a_report() {
+fn an_empty_log_has_a_report() {
     let folder = Folder::new("nothing");
     let evidence = report(&folder, &EvidenceQuery::default());
     assert_eq!(evidence.verification().exit_code(Strictness::Lenient), 4);
@@ -336,19 +338,22 @@ fn a_log_of_nothing_has_a_report() {
 }
 
 #[test]
-fn a_tampered_log_is_marked_and_what_was_signed_before_is_told_apart() {
-    let mut book = Book::new();
-    book.call(1);
-    book.checkpoint();
-    book.call(2);
-    let at = book.frames.len();
-    book.call(3);
-    book.checkpoint();
-    let mut frames = book.raw_frames();
-    frames[at] = crate::book::with_record(&frames[at], "refund", "lookup");
-    let folder = Folder::of("tampered-report", &book.rechained(&frames));
+fn a_tampered_log_is_marked_and_its_signed_rows_are_distinguished() {
+    let mut audit_log = AuditLog::new();
+    audit_log.call(1);
+    audit_log.checkpoint();
+    audit_log.call(2);
+    let at = audit_log.frames.len();
+    audit_log.call(3);
+    audit_log.checkpoint();
+    let mut frames = audit_log.raw_frames();
+    frames[at] = crate::audit_log::with_record(&frames[at], "refund", "lookup");
+    let folder = Folder::of("tampered-report", &audit_log.rechained(&frames));
     let evidence = report(&folder, &EvidenceQuery::default());
-    assert_eq!(evidence.verification().verdict, BookVerdict::Tampered);
+    assert_eq!(
+        evidence.verification().verdict,
+        VerificationResult::Tampered
+    );
     assert_eq!(evidence.verification().exit_code(Strictness::Lenient), 3);
     let csv = written(&evidence, Format::Csv);
     assert_eq!(
@@ -364,10 +369,10 @@ fn a_tampered_log_is_marked_and_what_was_signed_before_is_told_apart() {
     }
     assert!(written(&evidence, Format::Html).contains("VERIFICATION FAILED"));
     // Changed between verification and writing.
-    let sound = Folder::of("changed-report", &book);
+    let sound = Folder::of("changed-report", &audit_log);
     let evidence = report(&sound, &EvidenceQuery::default());
     assert!(written(&evidence, Format::Text).starts_with("valid\n"));
-    sound.write(&book.rechained(&frames));
+    sound.write(&audit_log.rechained(&frames));
     assert!(evidence.write(Format::Text, &mut Vec::new()).is_err());
     sound.put("log/seg/00000000000000000000.tbs", b"");
     assert!(evidence.write(Format::Text, &mut Vec::new()).is_err());
@@ -375,14 +380,14 @@ fn a_tampered_log_is_marked_and_what_was_signed_before_is_told_apart() {
 
 /// The records between a call and its outcome exceed the in-memory queue's limit.
 #[test]
-fn an_outcome_far_away_still_stands_beside_its_call() {
-    let mut book = Book::new();
-    book.intent(&call_id(1));
-    book.intent(&call_id(2));
+fn a_distant_outcome_is_joined_with_its_call() {
+    let mut audit_log = AuditLog::new();
+    audit_log.intent(&call_id(1));
+    audit_log.intent(&call_id(2));
     let text = "x".repeat(2_048);
     let keys = [text.get(..64).unwrap(); 64];
     for number in 10..2_000 {
-        book.gs += 1;
+        audit_log.gs += 1;
         let deny = Decision::Deny {
             rule: &text,
             pointer: Some(&text),
@@ -391,15 +396,15 @@ fn an_outcome_far_away_still_stands_beside_its_call() {
         };
         let of_call = IntentRecord {
             argument_keys: &keys,
-            ..intent(book.gs, deny)
+            ..intent(audit_log.gs, deny)
         };
-        book.entry(&[(Some(&call_id(number)), Record::Intent(of_call))]);
+        audit_log.entry(&[(Some(&call_id(number)), Record::Intent(of_call))]);
     }
-    book.outcome(&call_id(2), "ok", false);
-    book.checkpoint();
-    let bytes: usize = book.segments.values().map(Vec::len).sum();
+    audit_log.outcome(&call_id(2), "ok", false);
+    audit_log.checkpoint();
+    let bytes: usize = audit_log.segments.values().map(Vec::len).sum();
     assert!(bytes > 17 * 1024 * 1024, "{bytes}");
-    let folder = Folder::of("far", &book);
+    let folder = Folder::of("far", &audit_log);
     let csv = written(&report(&folder, &EvidenceQuery::default()), Format::Csv);
     assert_eq!(column(&csv, "outcome"), ["open", "ok"]);
     assert_eq!(column(&csv, "record").len(), 1_996);
@@ -411,7 +416,7 @@ fn run(args: &[&Path]) -> Output {
 }
 
 #[test]
-fn a_pack_verifies_where_the_log_is_not() {
+fn an_export_verifies_without_the_original_log() {
     let folder = Folder::of("packed", &everything());
     folder.put("admin.token", b"secret");
     fs::create_dir_all(folder.root.join("log/tile/0")).unwrap();
@@ -471,13 +476,13 @@ fn a_pack_verifies_where_the_log_is_not() {
     );
     assert!(!readme.contains(['{', '}']), "{readme}");
     assert!(readme.contains("THE RECORDS OF ALL GRANTS"), "{readme}");
-    let anew = run(&["report".as_ref(), &out, "--format".as_ref(), "csv".as_ref()]);
-    assert_eq!(anew.status.code(), Some(0));
-    assert_eq!(anew.stdout, fs::read(out.join("report.csv")).unwrap());
+    let renewed = run(&["report".as_ref(), &out, "--format".as_ref(), "csv".as_ref()]);
+    assert_eq!(renewed.status.code(), Some(0));
+    assert_eq!(renewed.stdout, fs::read(out.join("report.csv")).unwrap());
 }
 
 #[test]
-fn a_wrong_command_line_of_a_report_is_usage() {
+fn invalid_report_arguments_are_a_usage_error() {
     for bad in [
         &["report"][..],
         &["report", "a", "b"],

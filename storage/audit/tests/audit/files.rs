@@ -9,11 +9,11 @@ use tollbook_audit::dir::{self, ProveError, RecordToProve, Records, RecordsError
 use tollbook_audit::layout::{note_name, parse_note_name, parse_segment_name, segment_name};
 use tollbook_audit::note::{Checkpoint, LogKey};
 use tollbook_audit::proof::Proof;
-use tollbook_audit::report::{BookVerdict, Report, Strictness};
+use tollbook_audit::report::{Report, Strictness, VerificationResult};
 use tollbook_audit::tree::Tree;
 use tollbook_audit::trust::single_signer_text;
 
-use crate::book::{Book, ORIGIN, call_id, key, outcome_of};
+use crate::audit_log::{AuditLog, ORIGIN, call_id, key, outcome_of};
 
 /// A data directory that is deleted when dropped.
 pub(crate) struct Folder {
@@ -42,14 +42,14 @@ impl Folder {
         fs::File::create(path).unwrap().write_all(bytes).unwrap();
     }
 
-    pub(crate) fn of(name: &str, book: &Book) -> Self {
+    pub(crate) fn of(name: &str, audit_log: &AuditLog) -> Self {
         let folder = Self::new(name);
-        folder.write(book);
+        folder.write(audit_log);
         folder
     }
 
-    pub(crate) fn write(&self, book: &Book) {
-        for (name, bytes) in book.files() {
+    pub(crate) fn write(&self, audit_log: &AuditLog) {
+        for (name, bytes) in audit_log.files() {
             self.put(&format!("log/{name}"), &bytes);
         }
     }
@@ -66,16 +66,20 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        crate::kept::copy(&self.root, crate::kept::next_place());
+        crate::log_copies::copy(&self.root, crate::log_copies::next_place());
         fs::remove_dir_all(&self.root).ok();
     }
 }
 
 #[test]
 fn a_node_directory_and_its_log_directory_verify_alike() {
-    let folder = Folder::of("alike", &Book::sample());
+    let folder = Folder::of("alike", &AuditLog::sample());
     let outer = folder.verify();
-    assert_eq!(outcome_of(&outer), (BookVerdict::Valid, ""), "{outer}");
+    assert_eq!(
+        outcome_of(&outer),
+        (VerificationResult::Valid, ""),
+        "{outer}"
+    );
     let inner = dir::verify(&folder.root.join("log"), &VerifyOptions::default());
     assert_eq!(outer.to_json(), inner.to_json());
     assert!(outer.to_string().contains("single signer"), "{outer}");
@@ -87,26 +91,30 @@ fn a_node_directory_and_its_log_directory_verify_alike() {
 
 #[test]
 fn a_segment_longer_than_one_read_verifies() {
-    let mut book = Book::new();
+    let mut audit_log = AuditLog::new();
     for round in 0..700 {
         for number in 0..4 {
-            book.call(round * 10 + number);
+            audit_log.call(round * 10 + number);
         }
     }
-    book.checkpoint();
-    assert!(book.segments[&0].len() > 2 * 1024 * 1024);
-    let report = Folder::of("long", &book).verify();
-    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
-    assert_eq!(report.records, book.head.size());
+    audit_log.checkpoint();
+    assert!(audit_log.segments[&0].len() > 2 * 1024 * 1024);
+    let report = Folder::of("long", &audit_log).verify();
+    assert_eq!(
+        outcome_of(&report),
+        (VerificationResult::Valid, ""),
+        "{report}"
+    );
+    assert_eq!(report.records, audit_log.head.size());
 }
 
 #[test]
 fn the_newest_checkpoint_file_counts_on_its_own() {
-    let mut book = Book::sample();
-    let folder = Folder::of("newest", &book);
+    let mut audit_log = AuditLog::sample();
+    let folder = Folder::of("newest", &audit_log);
     // Truncate the log and its numbered checkpoints, but leave the file `checkpoint`.
-    book.segments.pop_last();
-    let (size, _) = book.notes.pop_last().unwrap();
+    audit_log.segments.pop_last();
+    let (size, _) = audit_log.notes.pop_last().unwrap();
     fs::remove_file(folder.root.join("log/checkpoints").join(note_name(size))).unwrap();
     let last = folder.root.join("log/seg").join(segment_name(109));
     assert_eq!(
@@ -118,14 +126,14 @@ fn the_newest_checkpoint_file_counts_on_its_own() {
     let report = folder.verify();
     assert_eq!(
         outcome_of(&report),
-        (BookVerdict::Tampered, "short"),
+        (VerificationResult::Tampered, "short"),
         "{report}"
     );
 }
 
 #[test]
 fn a_newest_checkpoint_of_no_records_is_found() {
-    let folder = Folder::of("nothing", &Book::sample());
+    let folder = Folder::of("nothing", &AuditLog::sample());
     let nothing = Checkpoint {
         origin: ORIGIN.to_owned(),
         size: 0,
@@ -133,17 +141,17 @@ fn a_newest_checkpoint_of_no_records_is_found() {
     };
     folder.put("log/checkpoint", key().sign(&nothing).as_bytes());
     let outcome = outcome_of(&folder.verify());
-    assert_eq!(outcome, (BookVerdict::Tampered, "checkpoint_name"));
+    assert_eq!(outcome, (VerificationResult::Tampered, "checkpoint_name"));
 }
 
 #[test]
-fn what_is_missing_or_not_to_be_read_is_unreadable_and_named() {
-    let folder = Folder::of("missing", &Book::sample());
+fn missing_or_invalid_files_are_reported_as_unreadable() {
+    let folder = Folder::of("missing", &AuditLog::sample());
     let gone = folder.root.join("nowhere");
     let report = dir::verify(&gone, &VerifyOptions::default());
     assert_eq!(
         outcome_of(&report),
-        (BookVerdict::Unreadable, "read"),
+        (VerificationResult::Unreadable, "read"),
         "{report}"
     );
     assert!(report.finding.unwrap().file.contains("nowhere"));
@@ -154,7 +162,7 @@ fn what_is_missing_or_not_to_be_read_is_unreadable_and_named() {
     let report = dir::verify(&folder.root, &options);
     assert_eq!(
         outcome_of(&report),
-        (BookVerdict::Unreadable, "read"),
+        (VerificationResult::Unreadable, "read"),
         "{report}"
     );
     let options = VerifyOptions {
@@ -164,14 +172,14 @@ fn what_is_missing_or_not_to_be_read_is_unreadable_and_named() {
     let report = dir::verify(&folder.root, &options);
     assert_eq!(
         outcome_of(&report),
-        (BookVerdict::Unreadable, "read"),
+        (VerificationResult::Unreadable, "read"),
         "{report}"
     );
     folder.put("trust.policy", b"log nonsense\nquorum none\n");
     let report = folder.verify();
     assert_eq!(
         outcome_of(&report),
-        (BookVerdict::Unreadable, "trust"),
+        (VerificationResult::Unreadable, "trust"),
         "{report}"
     );
     assert!(report.to_string().contains("line 1"), "{report}");
@@ -179,23 +187,26 @@ fn what_is_missing_or_not_to_be_read_is_unreadable_and_named() {
     let report = empty.verify();
     assert_eq!(
         outcome_of(&report),
-        (BookVerdict::Incomplete, "no_checkpoint"),
+        (VerificationResult::Incomplete, "no_checkpoint"),
         "{report}"
     );
 }
 
 #[test]
-fn other_files_beside_the_log_are_not_its_business() {
-    let folder = Folder::of("others", &Book::sample());
+fn unrelated_files_in_the_log_directory_are_ignored() {
+    let folder = Folder::of("others", &AuditLog::sample());
     folder.put("log/seg/README", b"x");
     folder.put("log/seg/5.tbs", b"x");
     folder.put("log/checkpoints/105.note.tmp", b"x");
     folder.put("log/checkpoints/0105.note", b"x");
-    assert_eq!(outcome_of(&folder.verify()), (BookVerdict::Valid, ""));
+    assert_eq!(
+        outcome_of(&folder.verify()),
+        (VerificationResult::Valid, "")
+    );
 }
 
 #[test]
-fn names_of_files_have_one_spelling() {
+fn only_canonical_file_names_are_parsed() {
     assert_eq!(segment_name(7), "00000000000000000007.tbs");
     assert_eq!(parse_segment_name(&segment_name(u64::MAX)), Some(u64::MAX));
     assert_eq!(parse_note_name(&note_name(0)), Some(0));
@@ -219,9 +230,9 @@ fn names_of_files_have_one_spelling() {
 }
 
 #[test]
-fn the_program_says_it_with_its_exit_code() {
-    let mut book = Book::sample();
-    let folder = Folder::of("program", &book);
+fn the_exit_code_reflects_the_verification_result() {
+    let mut audit_log = AuditLog::sample();
+    let folder = Folder::of("program", &audit_log);
     let sound = folder.run(&["--strict", "--json"]);
     assert_eq!(sound.status.code(), Some(0));
     let json = String::from_utf8(sound.stdout).unwrap();
@@ -246,12 +257,12 @@ fn the_program_says_it_with_its_exit_code() {
     assert!(text.starts_with("valid\n"), "{text}");
     assert!(!text.contains("--known"), "{text}");
     assert!(!text.contains("next to the log"), "{text}");
-    book.intent(&call_id(999));
-    folder.write(&book);
+    audit_log.intent(&call_id(999));
+    folder.write(&audit_log);
     assert_eq!(folder.run(&[]).status.code(), Some(0));
     assert_eq!(folder.run(&["--strict"]).status.code(), Some(4));
-    book.segments.get_mut(&0).unwrap()[200] ^= 1;
-    folder.write(&book);
+    audit_log.segments.get_mut(&0).unwrap()[200] ^= 1;
+    folder.write(&audit_log);
     let output = folder.run(&["--json"]);
     assert_eq!(output.status.code(), Some(3));
     let json = String::from_utf8(output.stdout).unwrap();
@@ -264,7 +275,7 @@ fn the_program_says_it_with_its_exit_code() {
 }
 
 #[test]
-fn a_wrong_command_line_is_usage_and_help_is_not() {
+fn invalid_arguments_are_a_usage_error_and_help_succeeds() {
     let folder = Folder::new("usage");
     for bad in [
         &["--nonsense"][..],
@@ -294,25 +305,25 @@ fn a_wrong_command_line_is_usage_and_help_is_not() {
 }
 
 #[test]
-fn one_record_is_proved_to_someone_who_has_only_the_proof_and_a_trust_file() {
-    let mut book = Book::new();
-    book.call(1);
-    book.checkpoint();
-    let (_, kept) = book.notes.last_key_value().unwrap();
+fn a_proof_verifies_with_only_a_trust_file() {
+    let mut audit_log = AuditLog::new();
+    audit_log.call(1);
+    audit_log.checkpoint();
+    let (_, kept) = audit_log.notes.last_key_value().unwrap();
     let kept = kept.clone();
-    (2..9).for_each(|call| book.call(call));
-    book.checkpoint();
-    let folder = Folder::of("proved", &book);
+    (2..9).for_each(|call| audit_log.call(call));
+    audit_log.checkpoint();
+    let folder = Folder::of("proved", &audit_log);
     let away = Folder::new("away");
     away.put("kept.note", &kept);
     let kept = away.root.join("kept.note");
     let proof = dir::prove(&folder.root, &RecordToProve::Call(call_id(4))).unwrap();
     away.put("call.proof", proof.to_string().as_bytes());
-    let growth = dir::prove_growth(&folder.root, Some(&kept)).unwrap();
+    let growth = dir::prove_consistency(&folder.root, Some(&kept)).unwrap();
     away.put("growth.proof", growth.to_string().as_bytes());
     for wanted in [
         RecordToProve::Call(call_id(99)),
-        RecordToProve::Index(book.head.size()),
+        RecordToProve::Index(audit_log.head.size()),
     ] {
         let none = dir::prove(&folder.root, &wanted);
         assert!(matches!(none, Err(ProveError::Unknown)), "{none:?}");
@@ -320,10 +331,10 @@ fn one_record_is_proved_to_someone_who_has_only_the_proof_and_a_trust_file() {
     drop(folder);
 
     let check = |proof: &str, more: &[&str]| {
-        let mut program = Command::new(env!("CARGO_BIN_EXE_tollbook-verify"));
-        program.current_dir(&away.root).args(["--proof", proof]);
-        program.args(["--trust", "trust.policy"]).args(more);
-        program.output().unwrap()
+        let mut executable = Command::new(env!("CARGO_BIN_EXE_tollbook-verify"));
+        executable.current_dir(&away.root).args(["--proof", proof]);
+        executable.args(["--trust", "trust.policy"]).args(more);
+        executable.output().unwrap()
     };
     let shown = check("call.proof", &[]);
     assert_eq!(shown.status.code(), Some(0), "{shown:?}");
@@ -350,9 +361,9 @@ fn one_record_is_proved_to_someone_who_has_only_the_proof_and_a_trust_file() {
 
 #[test]
 fn records_are_read_from_any_index_and_followed_as_they_come() {
-    let mut book = Book::sample();
-    let folder = Folder::of("records", &book);
-    let size = book.head.size();
+    let mut audit_log = AuditLog::sample();
+    let folder = Folder::of("records", &audit_log);
+    let size = audit_log.head.size();
     for from in [0, 1, 35, 36, 70, size - 1, size, size + 5] {
         let records = Records::open(&folder.root, from).unwrap();
         let indices: Vec<u64> = records.map(|record| record.unwrap().0).collect();
@@ -360,25 +371,25 @@ fn records_are_read_from_any_index_and_followed_as_they_come() {
     }
     let mut follower = Records::open(&folder.root.join("log"), size).unwrap();
     assert!(follower.next().is_none());
-    let last = *book.segments.last_key_value().unwrap().0;
-    book.started();
-    let whole = book.segments[&last].clone();
+    let last = *audit_log.segments.last_key_value().unwrap().0;
+    audit_log.started();
+    let whole = audit_log.segments[&last].clone();
     // A half-written frame is not returned yet.
     folder.put(
         &format!("log/seg/{}", segment_name(last)),
         &whole[..whole.len() - 40],
     );
     assert!(follower.next().is_none());
-    folder.write(&book);
+    folder.write(&audit_log);
     assert_eq!(follower.next().unwrap().unwrap().0, size);
     assert!(follower.next().is_none());
-    book.meta.config_epoch += 1;
-    book.call(5);
+    audit_log.meta.config_epoch += 1;
+    audit_log.call(5);
     assert!(
-        *book.segments.last_key_value().unwrap().0 > last,
+        *audit_log.segments.last_key_value().unwrap().0 > last,
         "a new segment"
     );
-    folder.write(&book);
+    folder.write(&audit_log);
     let indices: Vec<u64> = follower.by_ref().map(|record| record.unwrap().0).collect();
     assert_eq!(indices, [size + 1, size + 2]);
     assert!(follower.next().is_none());
@@ -386,13 +397,13 @@ fn records_are_read_from_any_index_and_followed_as_they_come() {
 
 #[test]
 fn records_stop_at_a_broken_frame() {
-    let mut book = Book::new();
-    book.started();
-    book.started();
-    let at = book.segments[&0].len();
-    book.started();
-    book.segments.get_mut(&0).unwrap()[at + 140] ^= 1;
-    let folder = Folder::of("broken", &book);
+    let mut audit_log = AuditLog::new();
+    audit_log.started();
+    audit_log.started();
+    let at = audit_log.segments[&0].len();
+    audit_log.started();
+    audit_log.segments.get_mut(&0).unwrap()[at + 140] ^= 1;
+    let folder = Folder::of("broken", &audit_log);
     let mut records = Records::open(&folder.root, 0).unwrap();
     let read: Vec<u64> = records
         .by_ref()
@@ -409,7 +420,7 @@ fn records_stop_at_a_broken_frame() {
 
 #[test]
 fn a_report_of_the_same_log_is_the_same_text() {
-    let folder = Folder::of("same", &Book::sample());
+    let folder = Folder::of("same", &AuditLog::sample());
     let (one, two) = (folder.verify(), folder.verify());
     assert_eq!(one.to_string(), two.to_string());
     assert_eq!(one.to_json(), two.to_json());
@@ -417,18 +428,18 @@ fn a_report_of_the_same_log_is_the_same_text() {
 }
 
 #[test]
-fn the_program_makes_the_proofs_that_it_checks() {
-    let mut book = Book::new();
-    book.call(1);
-    book.checkpoint();
-    let kept = book.notes.last_key_value().unwrap().1.clone();
-    (2..9).for_each(|call| book.call(call));
-    book.checkpoint();
-    let folder = Folder::of("proving", &book);
+fn the_binary_creates_and_checks_proofs() {
+    let mut audit_log = AuditLog::new();
+    audit_log.call(1);
+    audit_log.checkpoint();
+    let kept = audit_log.notes.last_key_value().unwrap().1.clone();
+    (2..9).for_each(|call| audit_log.call(call));
+    audit_log.checkpoint();
+    let folder = Folder::of("proving", &audit_log);
     folder.put("kept.note", &kept);
     let run = |args: &[&str]| {
-        let mut program = Command::new(env!("CARGO_BIN_EXE_tollbook-verify"));
-        program
+        let mut executable = Command::new(env!("CARGO_BIN_EXE_tollbook-verify"));
+        executable
             .current_dir(&folder.root)
             .args(args)
             .output()

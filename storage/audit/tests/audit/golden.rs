@@ -7,21 +7,21 @@ use std::path::Path;
 
 use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_audit::note::Note;
-use tollbook_audit::report::BookVerdict;
+use tollbook_audit::report::VerificationResult;
 use tollbook_audit::trust::{cluster_text, single_signer_text};
 
-use crate::book::{Book, call_id, key, outcome_of, trust};
+use crate::audit_log::{AuditLog, call_id, key, outcome_of, trust};
 use crate::trust::{cluster, noted};
 
 const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
 
 /// Asserts that the log's files and its trust file equal the golden files under this name.
-fn assert_golden(name: &str, book: &Book, trust: &str) {
+fn assert_golden(name: &str, audit_log: &AuditLog, trust: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/audit/golden")
         .join(name);
     let mut files = vec![("trust.policy".to_owned(), trust.as_bytes().to_vec())];
-    let log = book.files().into_iter();
+    let log = audit_log.files().into_iter();
     files.extend(log.map(|(name, bytes)| (format!("log/{name}"), bytes)));
     for (name, bytes) in files {
         let path = folder.join(name);
@@ -36,45 +36,49 @@ fn assert_golden(name: &str, book: &Book, trust: &str) {
     let report = dir::verify(&folder, &VerifyOptions::default());
     assert_eq!(
         outcome_of(&report),
-        (BookVerdict::Exceptions, ""),
+        (VerificationResult::Exceptions, ""),
         "{report}"
     );
-    assert_eq!(report.records, book.head.size());
+    assert_eq!(report.records, audit_log.head.size());
 }
 
 #[test]
 fn a_log_of_one_signer_has_its_golden_bytes() {
-    let mut book = Book::of_all_kinds(2);
+    let mut audit_log = AuditLog::of_all_kinds(2);
     // These records follow the last checkpoint.
-    book.denied(&call_id(90));
-    book.intent(&call_id(91));
-    book.clamped();
-    assert_golden("single", &book, &single_signer_text(&key().verifier()));
+    audit_log.denied(&call_id(90));
+    audit_log.intent(&call_id(91));
+    audit_log.clamped();
+    assert_golden("single", &audit_log, &single_signer_text(&key().verifier()));
 }
 
 #[test]
 fn a_log_of_a_cluster_has_its_golden_bytes() {
-    let mut book = Book::of_all_kinds(1);
-    book.started();
-    book.checkpoint();
-    for bytes in book.notes.values_mut() {
+    let mut audit_log = AuditLog::of_all_kinds(1);
+    audit_log.started();
+    audit_log.checkpoint();
+    for bytes in audit_log.notes.values_mut() {
         let note = Note::parse(bytes).unwrap();
         *bytes = noted(&[1, 3], &trust().open(&note).unwrap()).into_bytes();
     }
     let text = cluster_text(&[key().verifier()], &cluster(1..=3), 2).unwrap();
-    assert_golden("cluster", &book, &text);
+    assert_golden("cluster", &audit_log, &text);
 }
 
 #[test]
 fn a_log_with_tool_control_has_its_golden_bytes() {
-    let mut book = Book::of_all_kinds(1);
-    book.controlled();
-    assert_golden("tools", &book, &single_signer_text(&key().verifier()));
+    let mut audit_log = AuditLog::of_all_kinds(1);
+    audit_log.controlled();
+    assert_golden("tools", &audit_log, &single_signer_text(&key().verifier()));
 }
 
 #[test]
 fn a_log_with_readable_changes_has_its_golden_bytes() {
-    let mut book = Book::of_all_kinds(1);
-    book.described();
-    assert_golden("changes", &book, &single_signer_text(&key().verifier()));
+    let mut audit_log = AuditLog::of_all_kinds(1);
+    audit_log.described();
+    assert_golden(
+        "changes",
+        &audit_log,
+        &single_signer_text(&key().verifier()),
+    );
 }

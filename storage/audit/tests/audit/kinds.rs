@@ -7,7 +7,7 @@ use tollbook_audit::record::{
     TextRecord, Verdict,
 };
 
-use crate::book::{Book, call_id, key};
+use crate::audit_log::{AuditLog, call_id, key};
 use crate::records::{
     ACCESS, ADMIN, DENY_AUTH, ERASE, LIST, MANIFEST, NODE, OUTCOME, PRUNE, REFUSED, RESERVATION,
     STATE, full_intent,
@@ -16,7 +16,7 @@ use crate::records::{
 const APPROVAL: Approval<'_> = Approval {
     grant: "Gr4nt0000001",
     request: "7f3k2m",
-    person: "bob",
+    user: "bob",
     decision: "refuse",
     reason: Some("Not this customer."),
     call_digest: "0a",
@@ -24,14 +24,14 @@ const APPROVAL: Approval<'_> = Approval {
     tool_definition: Some("0c"),
 };
 
-impl Book {
+impl AuditLog {
     /// A log of this many chapters, each ending in a checkpoint.
     pub(crate) fn of_all_kinds(chapters: u64) -> Self {
-        let mut book = Self::new();
+        let mut audit_log = Self::new();
         for number in 0..chapters {
-            book.chapter(number);
+            audit_log.chapter(number);
         }
-        book
+        audit_log
     }
 
     /// Appends every kind of record, in each form that its events, decisions and statuses give it.
@@ -222,11 +222,11 @@ impl Book {
 }
 
 #[test]
-fn every_kind_has_its_place_in_the_log_that_the_others_read() {
-    let mut book = Book::of_all_kinds(2);
-    book.controlled();
-    book.described();
-    let report = book.verify();
+fn the_shared_test_log_contains_every_record_kind() {
+    let mut audit_log = AuditLog::of_all_kinds(2);
+    audit_log.controlled();
+    audit_log.described();
+    let report = audit_log.verify();
     assert!(report.finding.is_none(), "{report}");
     for (kind, count) in report.kinds.iter() {
         assert!(count > 0, "no `{}`", kind.name());

@@ -5,7 +5,7 @@ use tollbook_audit::read::RecordView;
 use tollbook_audit::record::{
     Access, AdminRecord, CensusRecord, ConfigRecord, DenyAuth, GenesisRecord, IntentRecord,
     KeyRecord, ListRecord, Manifest, Member, NodeRecord, OutcomeRecord, PayloadRef, PolicyRef,
-    RecordVersion, RecordedPayload, RecordedSender, Reservation, ShadowVerdict, Verdict,
+    RecordVersion, RecordedPayload, RecordedSender, Reservation, ShadowDecision, Verdict,
 };
 use tollbook_audit::{Common, Micros, Record};
 
@@ -52,7 +52,7 @@ fn longest_context(long: &str) -> IntentRecord<'_> {
             bytes: u32::MAX,
             hash: [0; 16],
         })),
-        shadow: Some(ShadowVerdict {
+        shadow: Some(ShadowDecision {
             decision: long,
             rule: some,
         }),

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod attacks;
 #[cfg(test)]
-mod book;
+mod audit_log;
 #[cfg(test)]
 mod disclosures;
 #[cfg(test)]
@@ -15,13 +15,13 @@ mod golden;
 #[cfg(test)]
 mod head;
 #[cfg(test)]
-mod kept;
-#[cfg(test)]
 mod kinds;
+#[cfg(test)]
+mod log_copies;
 #[cfg(test)]
 mod longest_records;
 #[cfg(test)]
-mod mixed;
+mod mismatched_files;
 #[cfg(test)]
 mod newer;
 #[cfg(test)]
@@ -41,9 +41,9 @@ mod pruned_edits;
 #[cfg(test)]
 mod records;
 #[cfg(test)]
-mod saved;
-#[cfg(test)]
 mod tampering;
+#[cfg(test)]
+mod text_encodings;
 #[cfg(test)]
 mod tiles;
 #[cfg(test)]

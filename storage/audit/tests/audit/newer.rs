@@ -6,9 +6,9 @@ use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_audit::evidence::{self, EvidenceQuery, Format};
 use tollbook_audit::read::{RecordError, RecordKind, RecordView};
 use tollbook_audit::record::Verdict as Decision;
-use tollbook_audit::report::{BookVerdict, Report};
+use tollbook_audit::report::{Report, VerificationResult};
 
-use crate::book::{Book, assert_tampered, call_id, encode, intent, outcome_of};
+use crate::audit_log::{AuditLog, assert_tampered, call_id, encode, intent, outcome_of};
 use crate::files::Folder;
 
 /// Valid values for an unknown field.
@@ -53,7 +53,7 @@ fn places(record: &str) -> Vec<usize> {
 }
 
 #[test]
-fn version_2_reads_what_version_1_does_and_passes_over_the_rest() {
+fn version_2_reads_version_1_fields_and_skips_unknown_ones() {
     for line in golden() {
         let newer = second(line);
         let first = RecordView::parse(line.as_bytes()).unwrap();
@@ -86,7 +86,7 @@ fn version_2_reads_what_version_1_does_and_passes_over_the_rest() {
 }
 
 #[test]
-fn objects_within_a_record_may_have_more_as_well() {
+fn nested_objects_may_have_unknown_fields() {
     let record = golden().find(|line| line.contains("\"counter\"") && line.contains("\"digest\""));
     let newer = second(record.expect("an intent with all"));
     let at_end_of = |name: &str| {
@@ -102,7 +102,7 @@ fn objects_within_a_record_may_have_more_as_well() {
 }
 
 #[test]
-fn version_2_is_as_strict_with_what_it_knows() {
+fn version_2_is_still_strict_about_known_fields_and_syntax() {
     let record = second(
         golden()
             .find(|line| line.contains("\"k\":\"list\""))
@@ -130,7 +130,7 @@ fn version_2_is_as_strict_with_what_it_knows() {
 }
 
 #[test]
-fn a_kind_that_is_not_known_is_one_of_version_2_only() {
+fn unknown_kinds_are_accepted_only_in_version_2() {
     let held = r#"{"v":2,"k":"hold","t":5,"node":1,"gs":4,"grant":"g","until":9}"#;
     let view = RecordView::parse(held.as_bytes()).unwrap();
     assert_eq!(
@@ -150,9 +150,9 @@ fn a_kind_that_is_not_known_is_one_of_version_2_only() {
 }
 
 /// Appends these records as version 2, each with two more fields, of which `risk` is unknown.
-fn newer_entry(book: &mut Book, records: &[(Option<&str>, Record<'_>)]) {
-    book.tick();
-    let meta = book.meta;
+fn newer_entry(audit_log: &mut AuditLog, records: &[(Option<&str>, Record<'_>)]) {
+    audit_log.tick();
+    let meta = audit_log.meta;
     let newer = |(call, record): &(Option<&str>, Record<'_>)| {
         let text = String::from_utf8(encode(&meta, *call, record)).unwrap();
         let text = second(&text);
@@ -163,34 +163,38 @@ fn newer_entry(book: &mut Book, records: &[(Option<&str>, Record<'_>)]) {
         .into_bytes()
     };
     let records: Vec<Vec<u8>> = records.iter().map(newer).collect();
-    book.raw_entry(&records);
+    audit_log.raw_entry(&records);
 }
 
 /// A log with a call and a record of an unknown kind, both in the grant's sequence.
-fn of_today() -> Book {
-    let mut book = Book::new();
-    book.publish();
+fn of_today() -> AuditLog {
+    let mut audit_log = AuditLog::new();
+    audit_log.publish();
     let call = call_id(1);
-    book.gs += 1;
+    audit_log.gs += 1;
     newer_entry(
-        &mut book,
+        &mut audit_log,
         &[(Some(&call), Record::Intent(intent(1, Decision::Allow)))],
     );
-    book.tick();
-    book.gs += 1;
-    let (t, node) = (book.meta.wall_us.0, book.meta.node);
+    audit_log.tick();
+    audit_log.gs += 1;
+    let (t, node) = (audit_log.meta.wall_us.0, audit_log.meta.node);
     let held = format!(
         "{{\"v\":2,\"k\":\"hold\",\"call\":\"{call}\",\"t\":{t},\"node\":{node},\"gs\":2,\
          \"grant\":\"Gr4nt0000001\",\"until\":9}}"
     );
-    book.raw_entry(&[held.into_bytes()]);
-    book.outcome(&call, "ok", false);
-    book.checkpoint();
-    book
+    audit_log.raw_entry(&[held.into_bytes()]);
+    audit_log.outcome(&call, "ok", false);
+    audit_log.checkpoint();
+    audit_log
 }
 
 fn says(report: &Report) {
-    assert_eq!(outcome_of(report), (BookVerdict::Valid, ""), "{report}");
+    assert_eq!(
+        outcome_of(report),
+        (VerificationResult::Valid, ""),
+        "{report}"
+    );
     assert_eq!((report.newer_members, report.newer_records), (2, 1));
     let said = "not checked: data from a newer version: 2 fields and 1 record of";
     assert!(report.to_string().contains(said), "{report}");
@@ -202,10 +206,10 @@ fn says(report: &Report) {
 }
 
 #[test]
-fn a_log_of_a_newer_program_is_valid_and_the_report_says_what_was_passed_over() {
-    let book = of_today();
-    says(&book.verify());
-    let folder = Folder::of("newer", &book);
+fn a_log_from_a_newer_version_is_valid_and_reports_skipped_data() {
+    let audit_log = of_today();
+    says(&audit_log.verify());
+    let folder = Folder::of("newer", &audit_log);
     says(&dir::verify(&folder.root, &VerifyOptions::default()));
     let told = evidence::report(
         &folder.root,
@@ -226,22 +230,22 @@ fn a_log_of_a_newer_program_is_valid_and_the_report_says_what_was_passed_over() 
 }
 
 #[test]
-fn what_is_passed_over_is_under_the_signed_root_all_the_same() {
-    let book = of_today();
-    let mut frames = book.raw_frames();
+fn skipped_data_is_still_covered_by_the_signed_root() {
+    let audit_log = of_today();
+    let mut frames = audit_log.raw_frames();
     for (from, to) in [("0.5", "0.4"), ("\"until\":9", "\"until\":8")] {
         let is_it = |frame: &Vec<u8>| String::from_utf8_lossy(frame).contains(from);
         let at = frames.iter().position(is_it).unwrap();
         let kept = frames[at].clone();
-        frames[at] = crate::book::with_record(&kept, from, to);
+        frames[at] = crate::audit_log::with_record(&kept, from, to);
         // A rebuilt chain contradicts the seal. Without rebuilding, the chain itself breaks.
-        assert_tampered(&book.rechained(&frames), "seal_header");
+        assert_tampered(&audit_log.rechained(&frames), "seal_header");
         frames[at] = kept;
     }
 }
 
 #[test]
-fn unknown_members_are_counted_once_each_and_mean_nothing() {
+fn unknown_fields_are_counted_once_each_and_ignored() {
     let deep = |depth| format!(r#","deep":{}{}"#, "[".repeat(depth), "]".repeat(depth));
     let cases = [
         (r#","gs":7"#.to_owned(), Some(0)),
@@ -261,20 +265,20 @@ fn unknown_members_are_counted_once_each_and_mean_nothing() {
         (r#","a":1e100"#.to_owned(), None),
     ];
     for (members, counted) in cases {
-        let mut book = Book::new();
-        book.tick();
-        let time = book.meta.wall_us.0;
+        let mut audit_log = AuditLog::new();
+        audit_log.tick();
+        let time = audit_log.meta.wall_us.0;
         let record = format!(r#"{{"v":2,"k":"later","t":{time},"node":1{members}}}"#);
-        book.raw_entry(&[record.into_bytes()]);
-        book.checkpoint();
-        let report = book.verify();
+        audit_log.raw_entry(&[record.into_bytes()]);
+        audit_log.checkpoint();
+        let report = audit_log.verify();
         let Some(counted) = counted else {
-            assert_tampered(&book, "record");
+            assert_tampered(&audit_log, "record");
             continue;
         };
         assert_eq!(
             outcome_of(&report),
-            (BookVerdict::Valid, ""),
+            (VerificationResult::Valid, ""),
             "{members}: {report}"
         );
         assert_eq!(

@@ -7,7 +7,7 @@ use tollbook_audit::note::{
     Checkpoint, KeyKind, LogKey, NodeKey, Note, NoteError, VerifierKey, join_signatures,
 };
 
-use crate::book::{ORIGIN, key};
+use crate::audit_log::{ORIGIN, key};
 
 /// The example of Go's `sumdb/note`, which C2SP's signed note comes from.
 const GO_PRIVATE: &str =
@@ -77,7 +77,7 @@ fn a_signed_checkpoint_opens_with_its_key_and_no_other() {
         .expect("a name")
         .verifier();
     assert_eq!(note.open(&other), Err(NoteError::Unsigned));
-    let renamed = LogKey::from_seed("another.example", &crate::book::SEED).expect("a name");
+    let renamed = LogKey::from_seed("another.example", &crate::audit_log::SEED).expect("a name");
     assert_eq!(note.open(&renamed.verifier()), Err(NoteError::Unsigned));
 }
 
@@ -99,7 +99,7 @@ fn no_single_bit_of_a_note_can_change() {
 }
 
 #[test]
-fn a_checkpoint_has_exactly_one_spelling() {
+fn only_the_canonical_checkpoint_text_is_parsed() {
     let body = checkpoint().body();
     assert_eq!(Checkpoint::parse(&body), Ok(checkpoint()));
     let root = body.lines().nth(2).expect("three lines").to_owned();
@@ -176,7 +176,7 @@ fn a_weak_key_is_refused() {
 
 #[test]
 fn a_cosigners_key_is_no_log_key() {
-    let cosigner = VerifierKey::of_seed(ORIGIN, KeyKind::Cosigner, &crate::book::SEED);
+    let cosigner = VerifierKey::of_seed(ORIGIN, KeyKind::Cosigner, &crate::audit_log::SEED);
     let cosigner = cosigner.expect("a name");
     assert_ne!(cosigner.id(), key().verifier().id());
     assert_eq!(
@@ -229,7 +229,7 @@ fn log_and_node_keys_do_not_pass_for_each_other() {
         Some(NoteError::KeyName)
     );
     // A log key never counts as a cosigner, even with the same name and seed.
-    let line = NodeKey::from_seed(ORIGIN, &crate::book::SEED)
+    let line = NodeKey::from_seed(ORIGIN, &crate::audit_log::SEED)
         .expect("a name")
         .cosign(&checkpoint(), 5);
     let checked = key().verifier().check_cosignature(&checkpoint(), &line);
@@ -284,7 +284,7 @@ fn a_cosignature_holds_for_its_key_its_checkpoint_and_its_bytes() {
 }
 
 #[test]
-fn no_time_is_past_the_specifications_last() {
+fn cosignature_times_are_limited_to_the_specified_maximum() {
     use base64ct::{Base64, Encoding};
     use ed25519_dalek::{Signer, SigningKey};
     let verifier = node(1).verifier();
@@ -303,7 +303,7 @@ fn no_time_is_past_the_specifications_last() {
 }
 
 #[test]
-fn signatures_are_joined_in_order_once_a_key_and_no_more_than_fit() {
+fn joined_signatures_are_ordered_deduplicated_and_limited() {
     let signed = key().sign(&checkpoint());
     let one = node(1).cosign(&checkpoint(), 5);
     let later = node(1).cosign(&checkpoint(), 6);

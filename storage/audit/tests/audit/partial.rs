@@ -8,14 +8,14 @@ use std::process::Command;
 
 use tollbook_audit::dir::{self, Records, TileWriter, VerifyOptions};
 use tollbook_audit::evidence::{self, EvidenceQuery, ExportError, Format, SignedRecords};
-use tollbook_audit::report::{BookVerdict, Report};
+use tollbook_audit::report::{Report, VerificationResult};
 use tollbook_audit::tree::{Tree, leaf_hash};
 
-use crate::book::{Book, call_id, outcome_of};
+use crate::audit_log::{AuditLog, call_id, outcome_of};
 use crate::files::Folder;
 
-const VALID: (BookVerdict, &str) = (BookVerdict::Valid, "");
-const WARNED: (BookVerdict, &str) = (BookVerdict::Exceptions, "");
+const VALID: (VerificationResult, &str) = (VerificationResult::Valid, "");
+const WARNED: (VerificationResult, &str) = (VerificationResult::Exceptions, "");
 const HOUR: u64 = 3_600_000_000;
 
 /// ID, name, owner, and the name of its policy and server.
@@ -26,15 +26,19 @@ const OTHER: TestGrant = ["Other0000001", "other-bot", "other@bank.example", "ot
 
 /// A log of several grants, written as text.
 struct Bank {
-    book: Book,
+    audit_log: AuditLog,
     gs: BTreeMap<&'static str, u64>,
     calls: u64,
 }
 
 impl Bank {
     fn new() -> Self {
-        let (book, gs) = (Book::new(), BTreeMap::new());
-        let mut bank = Self { book, gs, calls: 0 };
+        let (audit_log, gs) = (AuditLog::new(), BTreeMap::new());
+        let mut bank = Self {
+            audit_log,
+            gs,
+            calls: 0,
+        };
         for name in ["shop", "other"] {
             bank.admin("server_put", name, name, "");
             bank.admin("policy_put", name, name, "");
@@ -50,11 +54,11 @@ impl Bank {
     }
 
     fn add(&mut self, kind: &str, call: Option<&str>, rest: &str) {
-        self.book.tick();
+        self.audit_log.tick();
         let call = call.map_or_else(String::new, |call| format!(r#""call":"{call}","#));
-        let t = self.book.meta.wall_us.0;
+        let t = self.audit_log.meta.wall_us.0;
         let record = format!(r#"{{"v":2,"k":"{kind}",{call}"t":{t},"node":1,{rest}}}"#);
-        self.book.raw_entry(&[record.into_bytes()]);
+        self.audit_log.raw_entry(&[record.into_bytes()]);
     }
 
     fn admin(&mut self, action: &str, target: &str, name: &str, more: &str) {
@@ -129,9 +133,9 @@ impl Bank {
     }
 
     fn signed(&mut self, name: &str) -> Exports {
-        self.book.checkpoint();
+        self.audit_log.checkpoint();
         Exports {
-            log: Folder::of(&format!("partial-{name}"), &self.book),
+            log: Folder::of(&format!("partial-{name}"), &self.audit_log),
             away: Folder::new(&format!("partial-{name}-out")),
         }
     }
@@ -301,7 +305,11 @@ fn an_edited_export_is_tampered() {
             .away
             .put("out/partial/records.jsonl", edited.as_bytes());
         let report = exports.verify();
-        assert_eq!(report.verdict, BookVerdict::Tampered, "{what}: {report}");
+        assert_eq!(
+            report.verdict,
+            VerificationResult::Tampered,
+            "{what}: {report}"
+        );
         assert!(!report.to_string().contains("without a gap"), "{report}");
     };
     for at in 0..lines.len() {
@@ -329,7 +337,7 @@ fn an_edited_export_is_tampered() {
         exports.away.put("out/partial/proof", &bad);
         assert_eq!(
             outcome_of(&exports.verify()),
-            (BookVerdict::Tampered, check)
+            (VerificationResult::Tampered, check)
         );
     }
     // A copy whose line ends were changed is still the same export.
@@ -361,7 +369,7 @@ fn an_operator_who_proves_other_records_is_caught() {
     for gs in 1..=6 {
         let check = if gs == 6 { "census" } else { "grant_sequence" };
         let report = without(&[&format!(r#""gs":{gs},"#)]);
-        assert_eq!(outcome_of(&report), (BookVerdict::Tampered, check));
+        assert_eq!(outcome_of(&report), (VerificationResult::Tampered, check));
     }
     // Without the census nothing contradicts the removal, and the result says so.
     let report = without(&[r#""gs":5,"#, r#""gs":6,"#, "census"]);
@@ -370,7 +378,10 @@ fn an_operator_who_proves_other_records_is_caught() {
     // Record 0 names no grant, so it would be harmless.
     for foreign in (1..report.records).filter(|index| !honest.contains(index)) {
         let report = exports.forge(&honest.iter().copied().chain([foreign]).collect());
-        assert_eq!(outcome_of(&report), (BookVerdict::Tampered, "foreign"));
+        assert_eq!(
+            outcome_of(&report),
+            (VerificationResult::Tampered, "foreign")
+        );
     }
 }
 
@@ -383,17 +394,17 @@ fn a_selection_that_misnames_the_records_is_refused() {
         (
             r#""mine""#,
             r#""other-bot""#,
-            BookVerdict::Tampered,
+            VerificationResult::Tampered,
             "foreign",
         ),
         (
             r#""grant":"mine""#,
             r#""user":"ben""#,
-            BookVerdict::Tampered,
+            VerificationResult::Tampered,
             "foreign",
         ),
-        (":1,", ":3,", BookVerdict::Unreadable, "unsupported"),
-        ("}", "", BookVerdict::Unreadable, "selection"),
+        (":1,", ":3,", VerificationResult::Unreadable, "unsupported"),
+        ("}", "", VerificationResult::Unreadable, "selection"),
     ] {
         let edited = selection.replace(from, to);
         exports
@@ -407,9 +418,9 @@ fn a_selection_that_misnames_the_records_is_refused() {
 fn an_old_census_proves_the_end_only_of_a_removed_grant() {
     let mut bank = Bank::busy();
     bank.census(&[SECOND]);
-    bank.book.meta.wall_us.0 -= 1_000;
+    bank.audit_log.meta.wall_us.0 -= 1_000;
     bank.admin("grant_remove", SECOND[0], SECOND[1], "");
-    bank.book.meta.wall_us.0 += HOUR;
+    bank.audit_log.meta.wall_us.0 += HOUR;
     bank.call(&[OTHER]);
     let exports = bank.signed("old-census");
     let report = exports.export(&of_grant("mine")).unwrap();
@@ -421,13 +432,13 @@ fn an_old_census_proves_the_end_only_of_a_removed_grant() {
 #[test]
 fn a_period_has_its_calls_and_one_record_on_each_side() {
     let mut bank = Bank::busy();
-    bank.book.meta.wall_us.0 += HOUR;
+    bank.audit_log.meta.wall_us.0 += HOUR;
     let mut wanted = of_grant("mine");
-    wanted.from = Some(bank.book.meta.wall_us);
+    wanted.from = Some(bank.audit_log.meta.wall_us);
     bank.call(&[MINE, OTHER]);
     let slow = bank.intent(MINE);
-    bank.book.meta.wall_us.0 += HOUR;
-    wanted.until = Some(bank.book.meta.wall_us);
+    bank.audit_log.meta.wall_us.0 += HOUR;
+    wanted.until = Some(bank.audit_log.meta.wall_us);
     bank.call(&[MINE, MINE]);
     bank.outcome(MINE, &slow);
     let exports = bank.signed("period");
@@ -449,11 +460,11 @@ fn a_period_has_its_calls_and_one_record_on_each_side() {
     let without = |gs| indices().filter(move |index| *index != has(&gs).unwrap().0);
     assert_eq!(
         exports.forge(&without(6).collect()).verdict,
-        BookVerdict::Tampered
+        VerificationResult::Tampered
     );
     assert_eq!(
         exports.forge(&without(10).collect()).verdict,
-        BookVerdict::Tampered
+        VerificationResult::Tampered
     );
 }
 
@@ -461,9 +472,9 @@ fn a_period_has_its_calls_and_one_record_on_each_side() {
 fn an_export_of_a_pruned_log_says_that_the_start_is_gone() {
     let mut bank = Bank::new();
     bank.call(&[MINE, OTHER].repeat(100));
-    bank.book.meta.wall_us.0 += 2 * HOUR;
+    bank.audit_log.meta.wall_us.0 += 2 * HOUR;
     bank.call(&[MINE, OTHER]);
-    let before = *bank.book.segments.keys().last().unwrap();
+    let before = *bank.audit_log.segments.keys().last().unwrap();
     let prune = format!(r#""actor":"root","before":{before},"objects":"0""#);
     bank.add("prune", None, &prune);
     let baseline = r#""object":"grant","target":"Mine00000002","name":"second","revision":1"#;
@@ -472,7 +483,7 @@ fn an_export_of_a_pruned_log_says_that_the_start_is_gone() {
     bank.census(&[MINE]);
     let exports = bank.signed("pruned");
     let mut tiles = TileWriter::open(&exports.log.root).unwrap();
-    tiles.extend(bank.book.head.size(), u64::MAX).unwrap();
+    tiles.extend(bank.audit_log.head.size(), u64::MAX).unwrap();
     crate::prune::prune(&exports.log, before).unwrap();
     let report = exports.export(&of_user("anna@bank.example")).unwrap();
     assert_eq!(outcome_of(&report), WARNED, "{report}");
@@ -537,24 +548,24 @@ fn unknown_and_reused_names_are_errors_that_leave_no_folder() {
 fn an_export_extends_the_checkpoint_that_it_was_made_with() {
     let mut bank = Bank::busy();
     let mut fork = Bank::busy();
-    let old = bank.book.checkpoint().size;
-    fork.book.tick();
-    fork.book.checkpoint();
+    let old = bank.audit_log.checkpoint().size;
+    fork.audit_log.tick();
+    fork.audit_log.checkpoint();
     bank.call(&[OTHER, MINE]);
     bank.census(&[MINE]);
     let exports = bank.signed("known");
     exports.export(&of_grant("mine")).unwrap();
-    exports.log.put("known", &bank.book.notes[&old]);
-    let unproven = (BookVerdict::Incomplete, "known_unproven");
+    exports.log.put("known", &bank.audit_log.notes[&old]);
+    let unproven = (VerificationResult::Incomplete, "known_unproven");
     assert_eq!(outcome_of(&exports.verify()), unproven);
     assert_eq!(
         outcome_of(&exports.export(&of_grant("mine")).unwrap()),
         VALID
     );
-    exports.log.put("known", &fork.book.notes[&old]);
+    exports.log.put("known", &fork.audit_log.notes[&old]);
     assert_eq!(
         outcome_of(&exports.verify()),
-        (BookVerdict::Diverged, "root")
+        (VerificationResult::Diverged, "root")
     );
 }
 
@@ -663,7 +674,7 @@ fn an_export_follows_a_user_and_not_a_name() {
         .put("out/partial/selection.json", claim.as_bytes());
     assert_eq!(
         outcome_of(&exports.verify()),
-        (BookVerdict::Tampered, "foreign")
+        (VerificationResult::Tampered, "foreign")
     );
 }
 

@@ -13,17 +13,17 @@ use tollbook_audit::payload::{
 };
 use tollbook_audit::read::RecordView;
 use tollbook_audit::record::{IntentRecord, RecordVersion, RecordedPayload, Verdict};
-use tollbook_audit::report::BookVerdict;
+use tollbook_audit::report::VerificationResult;
 use tollbook_audit::{Micros, Record};
 
-use crate::book::{Book, call_id, intent};
+use crate::audit_log::{AuditLog, call_id, intent};
 use crate::files::Folder;
 
 const FILES: u64 = 5;
 const CALLS_PER_FILE: u64 = 3;
 
 struct Captured {
-    book: Book,
+    audit_log: AuditLog,
     folder: Folder,
     /// Each intent's index and time, and its payload.
     calls: Vec<(u64, Micros, PayloadRef)>,
@@ -35,31 +35,31 @@ fn ciphertext(index: u64) -> Vec<u8> {
 
 impl Captured {
     fn new(name: &str) -> Self {
-        let (mut book, folder, mut calls) = (Book::new(), Folder::new(name), Vec::new());
-        book.version = RecordVersion::Two;
-        book.publish();
+        let (mut audit_log, folder, mut calls) = (AuditLog::new(), Folder::new(name), Vec::new());
+        audit_log.version = RecordVersion::Two;
+        audit_log.publish();
         for _ in 0..FILES {
-            let (file, mut bytes) = (book.head.size(), Vec::new());
+            let (file, mut bytes) = (audit_log.head.size(), Vec::new());
             for _ in 0..CALLS_PER_FILE {
-                let (index, call) = (book.head.size(), call_id(book.head.size()));
+                let (index, call) = (audit_log.head.size(), call_id(audit_log.head.size()));
                 let payload = PayloadRef::new(file, bytes.len() as u64, &ciphertext(index));
                 bytes.extend(ciphertext(index));
-                book.gs += 1;
+                audit_log.gs += 1;
                 let record = IntentRecord {
                     payload: Some(RecordedPayload::Stored(payload)),
-                    ..intent(book.gs, Verdict::Allow)
+                    ..intent(audit_log.gs, Verdict::Allow)
                 };
-                book.entry(&[(Some(&call), Record::Intent(record))]);
-                calls.push((index, book.meta.wall_us, payload));
-                book.outcome(&call, "ok", false);
+                audit_log.entry(&[(Some(&call), Record::Intent(record))]);
+                calls.push((index, audit_log.meta.wall_us, payload));
+                audit_log.outcome(&call, "ok", false);
             }
             folder.put(&format!("log/payloads/{}", payload_name(file)), &bytes);
-            book.meta.wall_us.0 += PAYLOAD_FILE_SPAN_US_MAX;
+            audit_log.meta.wall_us.0 += PAYLOAD_FILE_SPAN_US_MAX;
         }
-        book.checkpoint();
-        folder.write(&book);
+        audit_log.checkpoint();
+        folder.write(&audit_log);
         Self {
-            book,
+            audit_log,
             folder,
             calls,
         }
@@ -100,7 +100,7 @@ fn the_quick_search_finds_the_references_that_the_parser_finds() {
 fn each_kind_of_damage_is_named_and_leaves_the_result_unchanged() {
     let log = Captured::new("payloads-damage");
     let intact = verify_with_payloads(&log.folder.root, &VerifyOptions::default());
-    assert_eq!(intact.verdict, BookVerdict::Valid, "{intact}");
+    assert_eq!(intact.verdict, VerificationResult::Valid, "{intact}");
     assert!(intact.to_string().contains("  payloads: 15 intact\n"));
 
     let content = |position| fs::read(log.path(position)).unwrap();
@@ -146,7 +146,7 @@ fn a_copy_without_the_payload_folder_is_not_damaged() {
     let payloads = report.payloads.unwrap();
     assert_eq!((payloads.not_included, payloads.damaged), (15, 0));
 
-    let plain = Folder::of("payloads-none", &Book::sample());
+    let plain = Folder::of("payloads-none", &AuditLog::sample());
     let report = verify_with_payloads(&plain.root, &VerifyOptions::default());
     assert!(!report.to_json().contains(r#""payloads":"#));
 }
@@ -187,7 +187,7 @@ fn a_reader_notices_repair_and_expiry_while_it_is_open() {
 #[test]
 fn a_file_is_needed_until_its_last_payload_has_expired() {
     let log = Captured::new("payloads-expiry");
-    let (root, size) = (&log.folder.root, log.book.head.size());
+    let (root, size) = (&log.folder.root, log.audit_log.head.size());
     let needed = |from| first_needed_file(root, from, size).unwrap().unwrap().file;
     for (index, time, payload) in &log.calls {
         assert_eq!(first_record_since(root, *time, size).unwrap(), *index);

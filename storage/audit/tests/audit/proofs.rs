@@ -6,10 +6,12 @@ use sha2::{Digest, Sha256};
 
 use tollbook_audit::next_frame;
 use tollbook_audit::note::{Checkpoint, Note};
-use tollbook_audit::proof::{Growth, Proof, ProofError, SubtreeRoots, is_consistent, root_of};
+use tollbook_audit::proof::{
+    ConsistencyProof, Proof, ProofError, SubtreeRoots, is_consistent, root_of,
+};
 use tollbook_audit::tree::{Hash, Tree, leaf_hash};
 
-use crate::book::{Book, key, trust};
+use crate::audit_log::{AuditLog, key, trust};
 
 fn leaves(count: u64) -> Vec<Hash> {
     (0..count)
@@ -109,7 +111,7 @@ fn every_record_of_every_small_tree_is_proved_as_the_definition_says() {
 }
 
 #[test]
-fn every_small_tree_goes_on_from_those_before_it_and_from_no_other() {
+fn consistency_proofs_of_small_trees_match_the_definition() {
     for new in 1..60 {
         let leaves = leaves(new);
         let after = (new, root(&leaves));
@@ -139,18 +141,18 @@ fn every_small_tree_goes_on_from_those_before_it_and_from_no_other() {
 }
 
 /// The records of a test log, and its signed checkpoints by size.
-fn of_book() -> (Vec<Vec<u8>>, Vec<(u64, String)>) {
-    let mut book = Book::new();
+fn of_audit_log() -> (Vec<Vec<u8>>, Vec<(u64, String)>) {
+    let mut audit_log = AuditLog::new();
     for calls in [0..3, 3..5] {
-        calls.for_each(|call| book.call(call));
-        book.checkpoint();
+        calls.for_each(|call| audit_log.call(call));
+        audit_log.checkpoint();
     }
     let mut records = Vec::new();
-    for frame in &book.frames {
+    for frame in &audit_log.frames {
         let view = next_frame(&frame.bytes).unwrap().expect("a whole frame");
         records.extend(view.records().map(<[u8]>::to_vec));
     }
-    let notes = book.notes.into_iter();
+    let notes = audit_log.notes.into_iter();
     let notes = notes.map(|(size, note)| (size, String::from_utf8(note).unwrap()));
     (records, notes.collect())
 }
@@ -168,7 +170,7 @@ fn spoil(text: &str, check: impl Fn(&str) -> Result<(), ProofError>) {
 
 #[test]
 fn a_proof_is_read_as_it_was_written_and_every_changed_byte_is_found() {
-    let (records, notes) = of_book();
+    let (records, notes) = of_audit_log();
     let (size, note) = notes.last().expect("a checkpoint");
     let leaves: Vec<Hash> = records.iter().map(|record| leaf_hash(record)).collect();
     let proof = Proof {
@@ -192,21 +194,23 @@ fn a_proof_is_read_as_it_was_written_and_every_changed_byte_is_found() {
 }
 
 #[test]
-fn a_log_that_goes_on_is_told_from_one_that_was_changed() {
-    let (records, notes) = of_book();
+fn a_consistency_proof_distinguishes_appending_from_rewriting() {
+    let (records, notes) = of_audit_log();
     let [(old, before), (new, after)] = notes.as_slice() else {
         panic!("two checkpoints");
     };
     let leaves: Vec<Hash> = records.iter().map(|record| leaf_hash(record)).collect();
-    let growth = Growth {
+    let growth = ConsistencyProof {
         old: *old,
         hashes: made(SubtreeRoots::of_trees(*old, *new), &leaves),
         note: after.clone(),
     };
     let text = growth.to_string();
-    assert_eq!(Growth::parse(&text).as_ref(), Ok(&growth));
+    assert_eq!(ConsistencyProof::parse(&text).as_ref(), Ok(&growth));
     spoil(&text, |text| {
-        Growth::parse(text)?.check(before, &trust()).map(drop)
+        ConsistencyProof::parse(text)?
+            .check(before, &trust())
+            .map(drop)
     });
     // The same key has signed another root of that size before.
     let known = trust().open(&Note::parse(before.as_bytes()).unwrap());
@@ -259,6 +263,6 @@ proptest! {
     fn no_text_makes_the_reader_panic(text in "(c2sp.org/tlog-proof@v1\n)?(extra [A-Za-z=]{0,9}\n)?\
         (index [0-9]{0,3}\n)?([A-Za-z0-9+/]{43}=\n){0,3}\n?.{0,40}") {
         drop(Proof::parse(&text));
-        drop(Growth::parse(&text));
+        drop(ConsistencyProof::parse(&text));
     }
 }

@@ -6,11 +6,11 @@ use tollbook_audit::frame::{FRAME_CONTEXT, FrameHeader, HEADER_BYTES, next_frame
 use tollbook_audit::note::{Checkpoint, LogKey, Note, VerifierKey};
 use tollbook_audit::read::{RecordKind, RecordView};
 use tollbook_audit::record::{NodeRecord, OutcomeRecord, RecordVersion, Reservation};
-use tollbook_audit::report::BookVerdict;
+use tollbook_audit::report::VerificationResult;
 use tollbook_audit::trust::Trust;
 use tollbook_audit::{Common, Head, Micros, Record};
 
-use crate::book::Book;
+use crate::audit_log::AuditLog;
 
 const GOLDEN: &str = include_str!("golden/records.jsonl");
 
@@ -79,7 +79,7 @@ proptest! {
         body in prop::collection::vec(any::<u8>(), 0..300), count in any::<u32>(),
         header in prop::collection::vec(any::<u8>(), 96),
     ) {
-        let mut book = Book::new();
+        let mut audit_log = AuditLog::new();
         let mut frame = b"TBF1\x01\0\0\0".to_vec();
         frame.extend_from_slice(&u32::try_from(body.len()).expect("short").to_le_bytes());
         frame.extend_from_slice(&(count % 40).to_le_bytes());
@@ -88,8 +88,8 @@ proptest! {
         frame.extend_from_slice(&body);
         let hash = blake3::derive_key(FRAME_CONTEXT, &frame);
         frame.extend_from_slice(&hash);
-        book.segments.insert(0, frame);
-        prop_assert_ne!(book.verify().verdict, BookVerdict::Valid);
+        audit_log.segments.insert(0, frame);
+        prop_assert_ne!(audit_log.verify().verdict, VerificationResult::Valid);
     }
 
     #[test]
@@ -97,11 +97,11 @@ proptest! {
         edits in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
         cut in prop::option::of(any::<prop::sample::Index>()),
     ) {
-        let mut book = Book::new();
-        book.call(1);
-        book.call(2);
-        book.checkpoint();
-        let good = book.segments[&0].clone();
+        let mut audit_log = AuditLog::new();
+        audit_log.call(1);
+        audit_log.call(2);
+        audit_log.checkpoint();
+        let good = audit_log.segments[&0].clone();
         let mut bytes = good.clone();
         for (at, byte) in edits {
             let at = at.index(bytes.len());
@@ -111,12 +111,12 @@ proptest! {
             bytes.truncate(cut.index(good.len()));
         }
         prop_assume!(bytes != good);
-        book.segments.insert(0, bytes);
-        prop_assert_eq!(book.verify().verdict, BookVerdict::Tampered);
+        audit_log.segments.insert(0, bytes);
+        prop_assert_eq!(audit_log.verify().verdict, VerificationResult::Tampered);
     }
 
     #[test]
-    fn no_mutation_of_a_record_makes_the_reader_panic_or_gives_two_spellings(
+    fn mutated_records_never_panic_or_parse_in_a_non_canonical_form(
         line in prop::sample::select(GOLDEN.lines().collect::<Vec<_>>()),
         edits in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {

@@ -8,20 +8,20 @@ use tollbook_audit::frame::{FRAME_CONTEXT, HASH_BYTES};
 use tollbook_audit::layout::{note_name, segment_name};
 use tollbook_audit::note::{Checkpoint, LogKey};
 use tollbook_audit::record::PruneRecord;
-use tollbook_audit::report::{BookVerdict, Report};
+use tollbook_audit::report::{Report, VerificationResult};
 use tollbook_audit::{Frame, Record};
 
-use crate::book::{Book, ORIGIN, key, outcome_of};
+use crate::audit_log::{AuditLog, ORIGIN, key, outcome_of};
 use crate::files::Folder;
-use crate::kept;
+use crate::log_copies;
 use crate::prune::prune;
 use crate::records::PRUNE;
 
 const SEEDS: u64 = 240;
 
 /// A pruned log on disk, and the in-memory log that it came from.
-struct Subject {
-    book: Book,
+struct PrunedLog {
+    audit_log: AuditLog,
     folder: Folder,
     first: u64,
 }
@@ -30,9 +30,9 @@ struct Subject {
 type Place = (String, Option<u64>, Option<u64>);
 
 /// Numbers below a limit, drawn from a seed.
-struct Draw(blake3::OutputReader);
+struct SeededDraws(blake3::OutputReader);
 
-impl Draw {
+impl SeededDraws {
     fn below(&mut self, limit: usize) -> usize {
         let mut bytes = [0; 4];
         self.0.fill(&mut bytes);
@@ -47,30 +47,30 @@ impl Draw {
 
 /// Two long segments to prune, and three short ones that remain. The remaining records are all in
 /// one tile.
-fn book() -> (Book, u64) {
-    let mut book = Book::new();
+fn audit_log() -> (AuditLog, u64) {
+    let mut audit_log = AuditLog::new();
     for (round, calls) in (0..).zip([75, 75, 5, 5]) {
         for part in 0..2 {
-            (0..calls).for_each(|number| book.call(round * 1000 + part * 100 + number));
-            book.checkpoint();
+            (0..calls).for_each(|number| audit_log.call(round * 1000 + part * 100 + number));
+            audit_log.checkpoint();
         }
-        book.membership();
+        audit_log.membership();
     }
-    let before = *book.segments.keys().nth(2).unwrap();
-    book.entry(&[(None, Record::Prune(PruneRecord { before, ..PRUNE }))]);
-    book.checkpoint();
-    (book, before)
+    let before = *audit_log.segments.keys().nth(2).unwrap();
+    audit_log.entry(&[(None, Record::Prune(PruneRecord { before, ..PRUNE }))]);
+    audit_log.checkpoint();
+    (audit_log, before)
 }
 
-impl Subject {
-    fn new(name: &str, (book, first): &(Book, u64)) -> Self {
-        let folder = Folder::of(name, book);
+impl PrunedLog {
+    fn new(name: &str, (audit_log, first): &(AuditLog, u64)) -> Self {
+        let folder = Folder::of(name, audit_log);
         let mut tiles = TileWriter::open(&folder.root).unwrap();
-        tiles.extend(book.head.size(), u64::MAX).unwrap();
+        tiles.extend(audit_log.head.size(), u64::MAX).unwrap();
         prune(&folder, *first).unwrap();
-        let (book, first) = (book.clone(), *first);
+        let (audit_log, first) = (audit_log.clone(), *first);
         Self {
-            book,
+            audit_log,
             folder,
             first,
         }
@@ -81,7 +81,7 @@ impl Subject {
     }
 
     fn frames(&self) -> impl Iterator<Item = &Frame> {
-        self.book
+        self.audit_log
             .frames
             .iter()
             .filter(|frame| frame.first_index >= self.first)
@@ -93,7 +93,7 @@ impl Subject {
 
     /// Replaces a frame's bytes. Returns the location that the report must name.
     fn replace(&self, frame: &Frame, bytes: &[u8]) -> Place {
-        let mut segment = self.book.segments[&frame.segment_first_index].clone();
+        let mut segment = self.audit_log.segments[&frame.segment_first_index].clone();
         let at = usize::try_from(frame.segment_offset).unwrap();
         segment.splice(at..at + frame.bytes.len(), bytes.iter().copied());
         let file = segment_file(frame.segment_first_index);
@@ -103,7 +103,7 @@ impl Subject {
     }
 
     /// Changes one frame's bytes, or its place among the others.
-    fn edit_frame(&self, draw: &mut Draw) -> Place {
+    fn edit_frame(&self, draw: &mut SeededDraws) -> Place {
         let frames: Vec<&Frame> = self.frames().collect();
         // Neither the first nor the last of its segment, for edits that need neighbours.
         let inner = frames
@@ -136,9 +136,9 @@ impl Subject {
     }
 
     /// Cuts, removes or renames a segment.
-    fn edit_segment(&self, draw: &mut Draw) -> Place {
+    fn edit_segment(&self, draw: &mut SeededDraws) -> Place {
         let names: Vec<u64> = self
-            .book
+            .audit_log
             .segments
             .range(self.first..)
             .map(|one| *one.0)
@@ -151,7 +151,7 @@ impl Subject {
         match draw.below(4) {
             0 => {
                 let frame = draw.of(self.frames());
-                let segment = &self.book.segments[&frame.segment_first_index];
+                let segment = &self.audit_log.segments[&frame.segment_first_index];
                 let at = usize::try_from(frame.segment_offset).unwrap();
                 let end = at + 1 + draw.below(frame.bytes.len() - 1);
                 let place = self.replace(frame, &frame.bytes);
@@ -175,16 +175,18 @@ impl Subject {
                 let name = 1 + draw.below(usize::try_from(self.first).unwrap() - 1) as u64;
                 self.remove(&segment_file(self.first));
                 let file = segment_file(name);
-                self.folder
-                    .put(&format!("log/{file}"), &self.book.segments[&self.first]);
+                self.folder.put(
+                    &format!("log/{file}"),
+                    &self.audit_log.segments[&self.first],
+                );
                 (file, Some(starts(self.first).frame_no), Some(name))
             }
         }
     }
 
     /// Corrupts or replaces a checkpoint from the pruned range.
-    fn edit_old_note(&self, draw: &mut Draw) -> Place {
-        let (size, note) = draw.of(self.book.notes.range(..=self.first));
+    fn edit_old_note(&self, draw: &mut SeededDraws) -> Place {
+        let (size, note) = draw.of(self.audit_log.notes.range(..=self.first));
         let forged = |origin: &str, key: &LogKey| {
             let (origin, size, root) = (origin.to_owned(), *size, [7; 32]);
             key.sign(&Checkpoint { origin, size, root }).into_bytes()
@@ -212,10 +214,10 @@ fn segment_file(first: u64) -> String {
 
 #[test]
 fn every_edit_of_a_pruned_log_is_tampering_at_its_place() {
-    let book = book();
+    let audit_log = audit_log();
     for seed in 0..SEEDS {
-        let subject = Subject::new("pruned edits", &book);
-        let mut draw = Draw(
+        let subject = PrunedLog::new("pruned edits", &audit_log);
+        let mut draw = SeededDraws(
             blake3::Hasher::new()
                 .update(&seed.to_le_bytes())
                 .finalize_xof(),
@@ -229,14 +231,14 @@ fn every_edit_of_a_pruned_log_is_tampering_at_its_place() {
         if seed % 4 != 3 && draw.below(4) == 0 {
             fs::remove_dir_all(subject.folder.root.join("log/tile")).unwrap();
         }
-        kept::copy(
+        log_copies::copy(
             &subject.folder.root,
-            kept::place(&format!("pruned-edit-{seed}")),
+            log_copies::place(&format!("pruned-edit-{seed}")),
         );
         let report = subject.verify();
         assert_eq!(
             report.verdict,
-            BookVerdict::Tampered,
+            VerificationResult::Tampered,
             "seed {seed}: {report}"
         );
         let found = report.finding.clone().unwrap();
@@ -249,31 +251,31 @@ fn every_edit_of_a_pruned_log_is_tampering_at_its_place() {
 }
 
 #[test]
-fn a_record_of_a_newer_program_above_the_checkpoints_does_not_hide_a_missing_beginning() {
-    let (mut book, first) = book();
-    book.tick();
-    book.raw_entry(&[br#"{"v":3,"k":"later"}"#.to_vec()]);
-    let next = *book.segments.range(first + 1..).next().unwrap().0;
-    let subject = Subject::new("pruned newer", &(book, first));
+fn an_unsigned_newer_record_does_not_hide_a_missing_beginning() {
+    let (mut audit_log, first) = audit_log();
+    audit_log.tick();
+    audit_log.raw_entry(&[br#"{"v":3,"k":"later"}"#.to_vec()]);
+    let next = *audit_log.segments.range(first + 1..).next().unwrap().0;
+    let subject = PrunedLog::new("pruned newer", &(audit_log, first));
     assert_eq!(
         outcome_of(&subject.verify()),
-        (BookVerdict::Unreadable, "unsupported")
+        (VerificationResult::Unreadable, "unsupported")
     );
     prune(&subject.folder, next).unwrap();
     assert_eq!(
         outcome_of(&subject.verify()),
-        (BookVerdict::Tampered, "segment_name")
+        (VerificationResult::Tampered, "segment_name")
     );
 }
 
 #[test]
-fn the_trust_file_of_another_log_accuses_no_pruned_log() {
-    let subject = Subject::new("pruned other trust", &book());
+fn a_pruned_log_with_the_wrong_trust_file_is_not_tampered() {
+    let subject = PrunedLog::new("pruned other trust", &audit_log());
     let other = LogKey::from_seed("other.example/log", &[9; 32]).unwrap();
     let trust = tollbook_audit::trust::single_signer_text(&other.verifier());
     subject.folder.put("trust.policy", trust.as_bytes());
     assert_eq!(
         outcome_of(&subject.verify()),
-        (BookVerdict::Unreadable, "other_log")
+        (VerificationResult::Unreadable, "other_log")
     );
 }

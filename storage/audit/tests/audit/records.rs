@@ -306,7 +306,7 @@ fn every_kind_has_its_golden_bytes() {
 }
 
 #[test]
-fn records_of_version_2_say_so_and_where_a_call_came_from() {
+fn version_2_intents_encode_their_version_and_client_context() {
     let intent = IntentRecord {
         from: Some("192.0.2.7"),
         resumes: Some(CALL),
@@ -387,7 +387,7 @@ fn the_fields_that_matter_are_read_as_they_were_written() {
 }
 
 #[test]
-fn what_befell_a_node_has_the_fields_of_its_event() {
+fn a_node_record_must_have_exactly_the_fields_of_its_event() {
     let node =
         |event, node: NodeRecord<'_>| encode(None, &Record::Node(NodeRecord { event, ..node }));
     let bare = NodeRecord::default();
@@ -512,7 +512,7 @@ fn quoted_parts(line: &str) -> Vec<(usize, usize)> {
 }
 
 #[test]
-fn what_the_encoder_cannot_have_written_is_refused() {
+fn non_canonical_records_are_rejected() {
     let seal = encode(None, &Record::Seal(SEAL));
     let field = |name| Err(name);
     let refused = |text: &str| match RecordView::parse(text.as_bytes()) {

@@ -9,28 +9,28 @@ use std::time::{Duration, UNIX_EPOCH};
 use tollbook_audit::Micros;
 use tollbook_audit::dir::{self, RecordToProve, Records, TileWriter, VerifyOptions};
 use tollbook_audit::layout::{parse_note_name, segment_name};
-use tollbook_audit::report::{BookVerdict, Report};
+use tollbook_audit::report::{Report, VerificationResult};
 use tollbook_audit::tile::TileName;
 use tollbook_audit::tree::leaf_hash;
 use tollbook_audit::verify::ClientReceipt;
 
-use crate::book::{Book, ORIGIN, call_id, outcome_of};
+use crate::audit_log::{AuditLog, ORIGIN, call_id, outcome_of};
 use crate::files::Folder;
 
 /// More than a thousand records in several segments, under a checkpoint now and then.
-pub(crate) fn long() -> Book {
-    let mut book = Book::new();
+pub(crate) fn long() -> AuditLog {
+    let mut audit_log = AuditLog::new();
     for round in 0..5 {
-        (0..120).for_each(|number| book.call(round * 1000 + number));
-        book.checkpoint();
-        book.membership();
+        (0..120).for_each(|number| audit_log.call(round * 1000 + number));
+        audit_log.checkpoint();
+        audit_log.membership();
     }
-    book.checkpoint();
-    book
+    audit_log.checkpoint();
+    audit_log
 }
 
 #[test]
-fn tiles_are_named_as_c2sp_has_it() {
+fn tile_paths_follow_c2sp() {
     for (level, index, path) in [
         (0, 0, "tile/0/000"),
         (0, 999, "tile/0/999"),
@@ -43,25 +43,25 @@ fn tiles_are_named_as_c2sp_has_it() {
 
 #[test]
 fn tiles_prove_a_logs_growth_without_most_of_its_segments() {
-    let book = long();
-    let folder = Folder::of("tiles", &book);
+    let audit_log = long();
+    let folder = Folder::of("tiles", &audit_log);
     let mut writer = TileWriter::open(&folder.root).unwrap();
-    let (_, kept) = book.notes.first_key_value().unwrap();
+    let (_, kept) = audit_log.notes.first_key_value().unwrap();
     folder.put("kept", kept);
     // As a node does: up to each checkpoint, in bounded batches.
-    for size in book.notes.keys() {
+    for size in audit_log.notes.keys() {
         while writer.size() < *size {
             writer.extend(*size, 100).unwrap();
         }
     }
-    let whole = dir::prove_growth(&folder.root, Some(&folder.root.join("kept"))).unwrap();
+    let whole = dir::prove_consistency(&folder.root, Some(&folder.root.join("kept"))).unwrap();
     // Level-0 tiles are computed from records, so keep the segments around the older checkpoint and
     // the newest ones.
     let segments = dir::segments(&folder.root).unwrap();
     for segment in &segments[2..segments.len() - 2] {
         fs::remove_file(folder.root.join("log/seg").join(segment_name(*segment))).unwrap();
     }
-    let tiles = dir::prove_growth(&folder.root, Some(&folder.root.join("kept"))).unwrap();
+    let tiles = dir::prove_consistency(&folder.root, Some(&folder.root.join("kept"))).unwrap();
     assert_eq!(tiles, whole);
 
     // Only the partial tiles for the checkpoint's size remain.
@@ -73,15 +73,15 @@ fn tiles_prove_a_logs_growth_without_most_of_its_segments() {
     let tile = folder.root.join("log/tile");
     assert_eq!(files(tile.clone()), ["1"]);
     assert_eq!(files(tile.join("1")), ["000.p"]);
-    let width = (book.head.size() / 256).to_string();
+    let width = (audit_log.head.size() / 256).to_string();
     assert_eq!(files(tile.join("1/000.p")), [width]);
 }
 
 #[test]
-fn damaged_tiles_are_passed_over_and_lost_ones_made_again() {
-    let book = long();
-    let folder = Folder::of("again", &book);
-    let size = book.head.size();
+fn damaged_tiles_are_ignored_and_lost_tiles_are_rebuilt() {
+    let audit_log = long();
+    let folder = Folder::of("again", &audit_log);
+    let size = audit_log.head.size();
     let prove = || dir::prove(&folder.root, &RecordToProve::Index(700)).unwrap();
     let scanned = prove();
     for size in [size / 2, size] {
@@ -104,12 +104,12 @@ fn damaged_tiles_are_passed_over_and_lost_ones_made_again() {
 
 /// Older versions also wrote level-0 tiles.
 #[test]
-fn the_lowest_tiles_of_an_older_program_are_used_and_then_removed() {
-    let book = long();
-    let folder = Folder::of("older tiles", &book);
-    let (_, kept) = book.notes.first_key_value().unwrap();
+fn level_0_tiles_from_an_older_version_are_used_and_then_removed() {
+    let audit_log = long();
+    let folder = Folder::of("older tiles", &audit_log);
+    let (_, kept) = audit_log.notes.first_key_value().unwrap();
     folder.put("kept", kept);
-    let growth = || dir::prove_growth(&folder.root, Some(&folder.root.join("kept"))).unwrap();
+    let growth = || dir::prove_consistency(&folder.root, Some(&folder.root.join("kept"))).unwrap();
     let proved = growth();
     let records = Records::open(&folder.root, 0).unwrap();
     let leaves: Vec<[u8; 32]> = records
@@ -138,9 +138,9 @@ fn the_lowest_tiles_of_an_older_program_are_used_and_then_removed() {
 }
 
 #[test]
-fn of_old_checkpoints_one_an_hour_stays_and_rather_a_witnessed_one() {
+fn thinning_retains_one_checkpoint_an_hour_and_prefers_witnessed_ones() {
     const HOUR: u64 = 3600;
-    let folder = Folder::of("notes", &Book::new());
+    let folder = Folder::of("notes", &AuditLog::new());
     let now = 1_000_000 * HOUR;
     let put = |size: u64, age: u64, length: usize| {
         let name = format!("log/checkpoints/{size}.note");
@@ -162,8 +162,14 @@ fn of_old_checkpoints_one_an_hour_stays_and_rather_a_witnessed_one() {
         put(size, age, length);
     }
     let now = Micros(now * 1_000_000);
-    assert_eq!(dir::thin_notes(&folder.root, now, || false).unwrap(), 0);
-    assert_eq!(dir::thin_notes(&folder.root, now, || true).unwrap(), 3);
+    assert_eq!(
+        dir::thin_checkpoints(&folder.root, now, || false).unwrap(),
+        0
+    );
+    assert_eq!(
+        dir::thin_checkpoints(&folder.root, now, || true).unwrap(),
+        3
+    );
     let names = fs::read_dir(folder.root.join("log/checkpoints")).unwrap();
     let mut left: Vec<u64> = names
         .map(|name| name.unwrap().file_name().into_string().unwrap())
@@ -171,16 +177,19 @@ fn of_old_checkpoints_one_an_hour_stays_and_rather_a_witnessed_one() {
         .collect();
     left.sort_unstable();
     assert_eq!(left, [11, 21, 30, 31]);
-    assert_eq!(dir::thin_notes(&folder.root, now, || true).unwrap(), 0);
+    assert_eq!(
+        dir::thin_checkpoints(&folder.root, now, || true).unwrap(),
+        0
+    );
 }
 
 #[test]
 fn records_are_found_by_index_and_by_their_calls_time_in_a_long_segment() {
-    let mut book = Book::new();
-    (0..1500).for_each(|number| book.call(number));
-    book.checkpoint();
-    let folder = Folder::of("found", &book);
-    let size = book.head.size();
+    let mut audit_log = AuditLog::new();
+    (0..1500).for_each(|number| audit_log.call(number));
+    audit_log.checkpoint();
+    let folder = Folder::of("found", &audit_log);
+    let size = audit_log.head.size();
     for from in (0..size).step_by(97).chain([size - 1]) {
         let (index, _) = Records::open(&folder.root, from)
             .unwrap()
@@ -207,69 +216,72 @@ fn by(folder: &Folder, jobs: usize, from: Option<u64>) -> Report {
 }
 
 #[test]
-fn as_many_threads_as_help_find_the_same() {
-    let mut book = Book::new();
-    (0..6_000).for_each(|number| book.call(number));
-    book.membership();
-    book.checkpoint();
-    let whole = book.segments.clone();
-    let folder = Folder::of("threads", &book);
-    assert_eq!(outcome_of(&by(&folder, 4, None)), (BookVerdict::Valid, ""));
+fn the_report_does_not_depend_on_the_number_of_threads() {
+    let mut audit_log = AuditLog::new();
+    (0..6_000).for_each(|number| audit_log.call(number));
+    audit_log.membership();
+    audit_log.checkpoint();
+    let whole = audit_log.segments.clone();
+    let folder = Folder::of("threads", &audit_log);
+    assert_eq!(
+        outcome_of(&by(&folder, 4, None)),
+        (VerificationResult::Valid, "")
+    );
     let length = whole[&0].len();
     assert!(
         length > 4 * 1024 * 1024,
         "more pieces than threads: {length}"
     );
     for at in [200, length / 3, length / 2, length - 5_000, length - 1] {
-        book.segments.clone_from(&whole);
-        book.segments.get_mut(&0).unwrap()[at] ^= 4;
-        folder.write(&book);
+        audit_log.segments.clone_from(&whole);
+        audit_log.segments.get_mut(&0).unwrap()[at] ^= 4;
+        folder.write(&audit_log);
         let alone = by(&folder, 1, None);
-        assert_eq!(alone.verdict, BookVerdict::Tampered, "byte {at}");
+        assert_eq!(alone.verdict, VerificationResult::Tampered, "byte {at}");
         assert_eq!(alone.to_json(), by(&folder, 4, None).to_json(), "byte {at}");
     }
 }
 
 #[test]
 fn the_newer_part_of_a_log_is_verified_from_its_tiles() {
-    let book = long();
-    let folder = Folder::of("newer", &book);
-    let from = book.head.size() - 100;
+    let audit_log = long();
+    let folder = Folder::of("newer", &audit_log);
+    let from = audit_log.head.size() - 100;
     let without = by(&folder, 1, Some(from));
-    let sound = (BookVerdict::Incomplete, "part");
+    let sound = (VerificationResult::Incomplete, "part");
     assert_eq!(outcome_of(&without), sound, "{without}");
     TileWriter::open(&folder.root)
         .unwrap()
-        .extend(book.head.size(), u64::MAX)
+        .extend(audit_log.head.size(), u64::MAX)
         .unwrap();
     let part = by(&folder, 2, Some(from));
     assert_eq!(outcome_of(&part), sound, "{part}");
-    let (first, _) = book.segments.range(..=from).next_back().unwrap();
+    let (first, _) = audit_log.segments.range(..=from).next_back().unwrap();
     assert_eq!(part.first_record, *first);
-    assert_eq!(part.records, book.head.size());
+    assert_eq!(part.records, audit_log.head.size());
     assert_eq!(
         outcome_of(&by(&folder, 1, Some(0))),
-        (BookVerdict::Valid, "")
+        (VerificationResult::Valid, "")
     );
 
     // Tiles are not authenticated: if they are wrong, the earlier records are read instead.
-    let tile = format!("log/tile/1/000.p/{}", book.head.size() / 256);
+    let tile = format!("log/tile/1/000.p/{}", audit_log.head.size() / 256);
     let mut bad = fs::read(folder.root.join(&tile)).unwrap();
     bad[0] ^= 1;
     folder.put(&tile, &bad);
     let spoilt = by(&folder, 1, Some(from));
     assert_eq!(outcome_of(&spoilt), sound, "{spoilt}");
-    let mut changed = book.clone();
+    let mut changed = audit_log.clone();
     changed.segments.get_mut(&0).unwrap()[200] ^= 1;
     folder.write(&changed);
     let changed = by(&folder, 1, Some(from));
-    assert_eq!(changed.verdict, BookVerdict::Unreadable, "{changed}");
+    assert_eq!(changed.verdict, VerificationResult::Unreadable, "{changed}");
 }
 
 #[test]
 fn the_older_part_of_a_log_is_verified_without_what_comes_after() {
-    let book = long();
-    let folder = Folder::of("older", &book);
+    let audit_log = long();
+    let folder = Folder::of("older", &audit_log);
     let verify = |to, seen| {
         let options = VerifyOptions {
             to: Some(to),
@@ -278,34 +290,43 @@ fn the_older_part_of_a_log_is_verified_without_what_comes_after() {
         };
         dir::verify(&folder.root, &options)
     };
-    let last = book.head.size() - 1;
-    let sound = (BookVerdict::Incomplete, "part");
-    assert_eq!(outcome_of(&verify(last, None)), (BookVerdict::Valid, ""));
+    let last = audit_log.head.size() - 1;
+    let sound = (VerificationResult::Incomplete, "part");
+    assert_eq!(
+        outcome_of(&verify(last, None)),
+        (VerificationResult::Valid, "")
+    );
     let part = verify(0, None);
     assert_eq!(outcome_of(&part), sound, "{part}");
     assert!(part.records <= last, "{part}");
-    let mut changed = book.clone();
+    let mut changed = audit_log.clone();
     let newest = changed.segments.values_mut().next_back().unwrap();
     newest[200] ^= 1;
     folder.write(&changed);
     assert_eq!(outcome_of(&verify(0, None)), sound);
-    assert_eq!(verify(last, None).verdict, BookVerdict::Tampered);
+    assert_eq!(verify(last, None).verdict, VerificationResult::Tampered);
 
     // The record in a client's receipt is always reached, even beyond `to`.
-    folder.write(&book);
-    let frame = book.head.chain();
+    folder.write(&audit_log);
+    let frame = audit_log.head.chain();
     let cases = [
-        ((ORIGIN, last, frame), (BookVerdict::Valid, "")),
-        ((ORIGIN, last, [0; 32]), (BookVerdict::Diverged, "seen")),
+        ((ORIGIN, last, frame), (VerificationResult::Valid, "")),
+        (
+            (ORIGIN, last, [0; 32]),
+            (VerificationResult::Diverged, "seen"),
+        ),
         (
             (ORIGIN, last + 1, frame),
-            (BookVerdict::Incomplete, "seen_later"),
+            (VerificationResult::Incomplete, "seen_later"),
         ),
-        ((ORIGIN, 0, frame), (BookVerdict::Diverged, "seen")),
-        (("another", 0, frame), (BookVerdict::Unreadable, "origin")),
+        ((ORIGIN, 0, frame), (VerificationResult::Diverged, "seen")),
+        (
+            ("another", 0, frame),
+            (VerificationResult::Unreadable, "origin"),
+        ),
         (
             ("another", last + 1, frame),
-            (BookVerdict::Unreadable, "origin"),
+            (VerificationResult::Unreadable, "origin"),
         ),
     ];
     for ((log, index, frame), expected) in cases {

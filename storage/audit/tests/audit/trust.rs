@@ -5,11 +5,11 @@ use ed25519_dalek::{Signer, SigningKey};
 use tollbook_audit::note::{
     Checkpoint, KeyKind, LogKey, NodeKey, Note, NoteError, VerifierKey, join_signatures,
 };
-use tollbook_audit::report::BookVerdict;
+use tollbook_audit::report::VerificationResult;
 use tollbook_audit::trust::{Trust, TrustError, TrustFault, cluster_text, single_signer_text};
 use tollbook_audit::verify::Depth;
 
-use crate::book::{Book, ORIGIN, key, outcome_of};
+use crate::audit_log::{AuditLog, ORIGIN, key, outcome_of};
 
 fn witness(number: u8) -> VerifierKey {
     let name = format!("witness.example/w{number}");
@@ -53,7 +53,7 @@ fn checkpoint() -> Checkpoint {
 }
 
 #[test]
-fn the_text_for_a_single_signer_says_that_nobody_else_vouches() {
+fn a_single_signer_trust_file_has_no_witnesses() {
     let trust = Trust::parse(single_signer_text(&key().verifier()).as_bytes()).expect("good");
     assert!(trust.is_single_signer());
     assert_eq!(trust.logs(), [key().verifier()]);
@@ -87,7 +87,7 @@ fn quorums_count_groups_as_the_specification_says() {
 }
 
 #[test]
-fn a_cosignature_that_does_not_verify_spoils_the_note() {
+fn an_invalid_cosignature_by_a_known_witness_is_an_error() {
     let trust = Trust::parse(text("quorum w1\n").as_bytes()).expect("good");
     let other = Checkpoint {
         size: 4,
@@ -105,19 +105,23 @@ fn a_cosignature_that_does_not_verify_spoils_the_note() {
 #[test]
 fn a_log_without_its_quorum_is_incomplete_and_with_it_valid() {
     let trust = Trust::parse(text("quorum w1\n").as_bytes()).expect("good");
-    let mut book = Book::new();
-    let checkpoint = book.checkpoint();
-    let report = book.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (BookVerdict::Incomplete, "no_quorum"));
-    book.notes
+    let mut audit_log = AuditLog::new();
+    let checkpoint = audit_log.checkpoint();
+    let report = audit_log.verify_with(&trust, None, Depth::Full);
+    assert_eq!(
+        outcome_of(&report),
+        (VerificationResult::Incomplete, "no_quorum")
+    );
+    audit_log
+        .notes
         .insert(checkpoint.size, cosigned(&[1], &checkpoint).into_bytes());
-    let report = book.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""));
+    let report = audit_log.verify_with(&trust, None, Depth::Full);
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""));
     // A newer checkpoint without the quorum covers nothing.
-    book.started();
-    book.checkpoint();
-    let report = book.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (BookVerdict::Exceptions, ""));
+    audit_log.started();
+    audit_log.checkpoint();
+    let report = audit_log.verify_with(&trust, None, Depth::Full);
+    assert_eq!(outcome_of(&report), (VerificationResult::Exceptions, ""));
     assert_eq!(report.unsealed(), 2);
 }
 
@@ -142,7 +146,7 @@ pub(crate) fn noted(numbers: &[u8], checkpoint: &Checkpoint) -> String {
 }
 
 #[test]
-fn a_clusters_text_asks_for_so_many_of_its_nodes() {
+fn a_cluster_trust_file_requires_its_threshold_of_nodes() {
     let log = key().verifier();
     for (nodes, count) in [(1, 1), (3, 2), (5, 3)] {
         let text = cluster_text(std::slice::from_ref(&log), &cluster(1..=nodes), count);
@@ -179,7 +183,7 @@ fn a_clusters_text_asks_for_so_many_of_its_nodes() {
 }
 
 #[test]
-fn a_note_is_spoilt_by_any_trusted_log_key_whose_signature_is_false() {
+fn an_invalid_signature_by_any_trusted_log_key_is_an_error() {
     let second = LogKey::from_seed(ORIGIN, &[8; 32]).expect("a good name");
     let [first, second_key] = [key().verifier(), second.verifier()];
     let text = format!("log {first}\nlog {second_key}\nquorum none\n");
@@ -203,28 +207,28 @@ fn a_note_is_spoilt_by_any_trusted_log_key_whose_signature_is_false() {
 fn a_clusters_log_is_valid_with_its_majority_and_incomplete_without() {
     let text = cluster_text(&[key().verifier()], &cluster(1..=3), 2).expect("good");
     let trust = Trust::parse(text.as_bytes()).expect("our own text");
-    let mut book = Book::new();
-    let checkpoint = book.checkpoint();
+    let mut audit_log = AuditLog::new();
+    let checkpoint = audit_log.checkpoint();
     for (signers, outcome) in [
-        (&[][..], (BookVerdict::Incomplete, "no_quorum")),
-        (&[2], (BookVerdict::Incomplete, "no_quorum")),
-        (&[2, 9], (BookVerdict::Incomplete, "no_quorum")),
-        (&[2, 3], (BookVerdict::Valid, "")),
-        (&[1, 2, 3], (BookVerdict::Valid, "")),
+        (&[][..], (VerificationResult::Incomplete, "no_quorum")),
+        (&[2], (VerificationResult::Incomplete, "no_quorum")),
+        (&[2, 9], (VerificationResult::Incomplete, "no_quorum")),
+        (&[2, 3], (VerificationResult::Valid, "")),
+        (&[1, 2, 3], (VerificationResult::Valid, "")),
     ] {
         let note = noted(signers, &checkpoint);
-        book.notes.insert(checkpoint.size, note.into_bytes());
-        let report = book.verify_with(&trust, None, Depth::Full);
+        audit_log.notes.insert(checkpoint.size, note.into_bytes());
+        let report = audit_log.verify_with(&trust, None, Depth::Full);
         assert_eq!(outcome_of(&report), outcome, "{signers:?}");
     }
     // A trust file with only the log key accepts the log too.
     let single = Trust::parse(single_signer_text(&key().verifier()).as_bytes()).expect("good");
-    let report = book.verify_with(&single, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""));
+    let report = audit_log.verify_with(&single, None, Depth::Full);
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""));
 }
 
 #[test]
-fn no_clusters_text_says_what_it_should_not() {
+fn invalid_cluster_trust_files_are_not_generated() {
     let log = [key().verifier()];
     let three = cluster(1..=3);
     let named = |name: &str| vec![(name.to_owned(), node(1).verifier())];

@@ -61,7 +61,7 @@ pub(super) struct Begin {
 
 /// A write's sequence numbers, which continue across files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Numbers {
+pub(super) struct WriteNumbers {
     pub(super) number: u64,
     /// The last write that was known to be synced when this one was made.
     pub(super) synced: u64,
@@ -70,13 +70,17 @@ pub(super) struct Numbers {
 /// A complete record, and the offset of the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LogFileRecord<'a> {
-    pub(super) numbers: Numbers,
+    pub(super) numbers: WriteNumbers,
     pub(super) body: LogOperation<'a>,
     pub(super) end: usize,
 }
 
 /// Encodes a record into `out`, replacing its content.
-pub(super) fn write(out: &mut Vec<u8>, (stamp, numbers): (u64, Numbers), body: &LogOperation<'_>) {
+pub(super) fn write(
+    out: &mut Vec<u8>,
+    (stamp, numbers): (u64, WriteNumbers),
+    body: &LogOperation<'_>,
+) {
     out.clear();
     out.put_u64(stamp);
     out.put_u64(0);
@@ -155,7 +159,7 @@ pub(super) fn read(bytes: &[u8], at: usize, stamp: u64) -> Option<LogFileRecord<
     }
     let check = header.get_u32();
     let length = usize::try_from(header.get_u32()).ok()?;
-    let numbers = Numbers {
+    let numbers = WriteNumbers {
         number: header.get_u64(),
         synced: header.get_u64(),
     };

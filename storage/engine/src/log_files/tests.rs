@@ -61,7 +61,7 @@ fn place(files: &Files) -> TempDir {
 }
 
 #[test]
-fn purged_files_go_and_the_rest_is_read() {
+fn purged_files_are_deleted_and_later_entries_stay_readable() {
     let directory = tempfile::tempdir().unwrap();
     let log = create(&directory);
     let each = 1 << 20;
@@ -234,7 +234,7 @@ fn files_that_are_missing_foreign_or_renamed_are_refused() {
 }
 
 #[test]
-fn no_bit_of_a_log_that_was_synced_and_closed_can_take_an_entry_away_unseen() {
+fn a_bit_flip_in_a_closed_log_never_silently_drops_an_entry() {
     let directory = tempfile::tempdir().unwrap();
     let log = create(&directory);
     append(&log, [1], 8);
@@ -358,7 +358,7 @@ proptest! {
     /// After a power loss, the log is as it was at the last sync or after one of the later writes.
     /// It can continue from there, and a second power loss does not change that.
     #[test]
-    fn a_power_cut_leaves_what_was_synced_and_whole_writes_behind_it(
+    fn a_power_loss_keeps_synced_data_and_only_complete_later_writes(
         acts in prop::collection::vec(act(), 1..40),
         stay in prop::collection::vec(any::<bool>(), 64),
         more in prop::collection::vec(0_usize..3000, 1..4),
@@ -392,7 +392,7 @@ proptest! {
 
     /// A change to any byte that a later write marks as synced is detected.
     #[test]
-    fn damage_to_what_was_synced_is_refused(
+    fn damage_to_synced_data_is_detected(
         lengths in prop::collection::vec(0_usize..3000, 1..9),
         at: prop::sample::Index,
         flip in 1_u8..,

@@ -7,7 +7,7 @@ use crate::incoming::IncomingPart;
 use crate::parts::PartFiles;
 use crate::segments::Files;
 
-use super::{Aside, Disk, DiskStep, File, Platter};
+use super::{AuxiliaryFile, Disk, DiskContents, DiskStep, File};
 
 /// A directory of the disk, as one boot sees it.
 #[derive(Debug)]
@@ -89,10 +89,10 @@ impl Files for DiskFiles {
 
     fn place(&mut self, part: IncomingPart, segment: u64) -> Result<(), EngineError> {
         match part {
-            IncomingPart::Head => self.rename(Aside::Part(part), |platter, file| {
-                platter.asides.insert(Aside::Staged, file);
+            IncomingPart::Head => self.rename(AuxiliaryFile::Part(part), |platter, file| {
+                platter.asides.insert(AuxiliaryFile::Staged, file);
             }),
-            IncomingPart::Segment => self.rename(Aside::Part(part), |platter, file| {
+            IncomingPart::Segment => self.rename(AuxiliaryFile::Part(part), |platter, file| {
                 platter.files.insert(segment, file);
             }),
         }
@@ -100,7 +100,12 @@ impl Files for DiskFiles {
 
     fn staged(&self) -> Result<Option<u64>, EngineError> {
         let staged = |file: &File| file.bytes.len() as u64;
-        Ok(self.disk.lock().asides.get(&Aside::Staged).map(staged))
+        Ok(self
+            .disk
+            .lock()
+            .asides
+            .get(&AuxiliaryFile::Staged)
+            .map(staged))
     }
 
     fn read_staged(&self, offset: u64, length: usize) -> Result<Vec<u8>, EngineError> {
@@ -108,12 +113,12 @@ impl Files for DiskFiles {
         platter.power(self.boot)?;
         Ok(platter
             .asides
-            .get(&Aside::Staged)
+            .get(&AuxiliaryFile::Staged)
             .map_or_else(Vec::new, |file| file.read_at(offset, length)))
     }
 
     fn adopt(&mut self, segment: u64) -> Result<(), EngineError> {
-        self.rename(Aside::Staged, |platter, file| {
+        self.rename(AuxiliaryFile::Staged, |platter, file| {
             platter.files.insert(segment, file);
         })
     }
@@ -121,7 +126,7 @@ impl Files for DiskFiles {
     fn discard(&mut self) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
         platter.step(self.boot, DiskStep::Write)?;
-        platter.asides.remove(&Aside::Staged);
+        platter.asides.remove(&AuxiliaryFile::Staged);
         Ok(())
     }
 
@@ -136,7 +141,11 @@ impl Files for DiskFiles {
 impl DiskFiles {
     /// Takes two steps. If power is lost at the first, nothing is renamed. If it is lost at the
     /// second, the directory sync, the rename has happened.
-    fn rename(&self, from: Aside, to: impl FnOnce(&mut Platter, File)) -> Result<(), EngineError> {
+    fn rename(
+        &self,
+        from: AuxiliaryFile,
+        to: impl FnOnce(&mut DiskContents, File),
+    ) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
         platter.step(self.boot, DiskStep::Write)?;
         if let Some(file) = platter.asides.remove(&from) {
@@ -153,7 +162,7 @@ impl DiskFiles {
     ) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
         platter.step(self.boot, step)?;
-        change(platter.asides.entry(Aside::Part(part)).or_default());
+        change(platter.asides.entry(AuxiliaryFile::Part(part)).or_default());
         Ok(())
     }
 }

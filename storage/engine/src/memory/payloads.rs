@@ -7,7 +7,7 @@ use parking_lot::MutexGuard;
 use crate::error::EngineError;
 use crate::payloads::{OwnWrites, PayloadNote, PayloadStamps, PayloadStore, unexplained};
 
-use super::{Disk, DiskStep, Picks, Platter};
+use super::{Disk, DiskContents, DiskStep, SeededPicker};
 
 /// The payload folder of a simulated disk.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ struct MemoryPayloadFile {
 impl MemoryPayloads {
     /// With `picks`, simulates a power loss: each unsynced write survives fully, partly or not at
     /// all.
-    pub(super) fn crash(&mut self, picks: Option<&mut Picks>) {
+    pub(super) fn crash(&mut self, picks: Option<&mut SeededPicker>) {
         let Some(picks) = picks else { return };
         self.files
             .retain(|_, file| file.durable.is_some() || picks.below(2) == 0);
@@ -129,12 +129,12 @@ impl DiskPayloads {
         Self { disk, boot }
     }
 
-    fn powered(&self) -> Result<MutexGuard<'_, Platter>, EngineError> {
+    fn powered(&self) -> Result<MutexGuard<'_, DiskContents>, EngineError> {
         let platter = self.disk.lock();
         platter.power(self.boot).map(|()| platter)
     }
 
-    fn step(&self, step: DiskStep) -> Result<MutexGuard<'_, Platter>, EngineError> {
+    fn step(&self, step: DiskStep) -> Result<MutexGuard<'_, DiskContents>, EngineError> {
         let mut platter = self.disk.lock();
         platter.step(self.boot, step).map(|()| platter)
     }

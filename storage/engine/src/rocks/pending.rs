@@ -69,8 +69,8 @@ impl Rocks {
 
     /// Call this before the state is read from `RocksDB`.
     pub(super) fn write_pending(&self) -> Result<(), EngineError> {
-        let mut gate = self.gate.lock();
-        gate.unflushed_bytes += self.write_rows(&mut gate.pending)?;
+        let mut gateway = self.gateway.lock();
+        gateway.unflushed_bytes += self.write_rows(&mut gateway.pending)?;
         Ok(())
     }
 }

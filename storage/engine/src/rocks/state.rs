@@ -16,13 +16,13 @@ use super::pending::PendingRows;
 use super::{MARK, ROW, Rocks, STATE, io_error, mark_value, options, read_mark, row_key, store};
 
 /// A point-in-time view of the state.
-pub(super) struct Frozen<'a> {
+pub(super) struct RocksStateView<'a> {
     snapshot: SnapshotWithThreadMode<'a, DB>,
     family: Arc<BoundColumnFamily<'a>>,
     applied: Option<Applied>,
 }
 
-impl<'a> Frozen<'a> {
+impl<'a> RocksStateView<'a> {
     pub(super) fn new(rocks: &'a Rocks) -> Result<Self, EngineError> {
         let (snapshot, family) = (rocks.db.snapshot(), rocks.family(STATE));
         let mark = snapshot.get_cf(&family, [MARK]);
@@ -35,7 +35,7 @@ impl<'a> Frozen<'a> {
     }
 }
 
-impl StateView for Frozen<'_> {
+impl StateView for RocksStateView<'_> {
     fn applied(&self) -> Option<&Applied> {
         self.applied.as_ref()
     }
@@ -128,14 +128,14 @@ impl Rocks {
         self.flush_all()?;
         let mut moved = IngestExternalFileOptions::default();
         moved.set_move_files(true);
-        let mut gate = self.gate.lock();
+        let mut gateway = self.gateway.lock();
         self.db
             .ingest_external_file_cf_opts(&self.family(STATE), &moved, vec![self.staged_file()])
             .map_err(|source| store("replace the state", source))?;
         // A crash before the ingestion leaves the old state and the old Raft log.
-        gate.applied = Some(staged.index);
-        gate.pending = PendingRows::default();
-        drop(gate);
+        gateway.applied = Some(staged.index);
+        gateway.pending = PendingRows::default();
+        drop(gateway);
         self.remove_staged()
     }
 }

@@ -41,7 +41,7 @@ fn held(rocks: &Rocks) -> Vec<u64> {
 
 /// A table file ends with entry 4, and the purge ends before, at and after that entry.
 #[test]
-fn a_purge_takes_no_entry_that_is_to_stay() {
+fn a_purge_removes_no_retained_entry() {
     for upto in 3..=5 {
         let directory = tempfile::tempdir().unwrap();
         let rocks = open(&directory);
@@ -64,7 +64,7 @@ fn a_purge_takes_no_entry_that_is_to_stay() {
 
 /// Writing the format that allows files atomically migrates all meta values and unpurged entries.
 #[test]
-fn a_log_in_rows_is_carried_over_into_files() {
+fn the_raft_log_is_migrated_from_rows_to_files() {
     let format = |format: u32| format.to_be_bytes();
     for (last, upto) in [(0, 0), (3, 0), (9, 4), (9, 9)] {
         let directory = tempfile::tempdir().unwrap();
@@ -158,7 +158,7 @@ fn readers_and_flushes_see_every_applied_entry() {
             }
             3 => {
                 assert_eq!(rocks.flush().unwrap(), Some(index));
-                let written = Frozen::new(&rocks).unwrap();
+                let written = RocksStateView::new(&rocks).unwrap();
                 assert_eq!(written.applied().unwrap().index, index);
                 found = written.rows(None, usize::MAX).unwrap();
             }
@@ -170,7 +170,7 @@ fn readers_and_flushes_see_every_applied_entry() {
 }
 
 #[test]
-fn a_start_takes_little_room() {
+fn startup_allocates_little_disk_space() {
     use std::os::unix::fs::MetadataExt;
     let directory = tempfile::tempdir().unwrap();
     let rocks = open(&directory);
@@ -183,7 +183,7 @@ fn a_start_takes_little_room() {
 
 /// A view is unaffected by later writes, and by replacing the state.
 #[test]
-fn a_view_is_of_one_moment() {
+fn a_view_is_unaffected_by_later_writes() {
     let directory = tempfile::tempdir().unwrap();
     let rocks = open(&directory);
     let set = |key: &[u8], value: &[u8]| (key.to_vec(), Some(value.to_vec()));
@@ -218,7 +218,7 @@ fn a_view_is_of_one_moment() {
 }
 
 #[test]
-fn a_staged_state_that_another_has_followed_is_not_taken() {
+fn a_superseded_staged_state_cannot_be_adopted() {
     let directory = tempfile::tempdir().unwrap();
     let rocks = open(&directory);
     let first = rocks.stage_state(1, b"", &mut |_| Ok(())).unwrap();
@@ -240,7 +240,7 @@ fn a_staged_state_that_another_has_followed_is_not_taken() {
 }
 
 /// A database directory as a power loss finds it, with synced and unsynced writes in its log.
-struct Cut {
+struct PowerLossFixture {
     directory: TempDir,
     log: PathBuf,
     /// The newest log file.
@@ -249,7 +249,7 @@ struct Cut {
     synced: usize,
 }
 
-impl Cut {
+impl PowerLossFixture {
     /// Writes synced entries, then unsynced entries, with these lengths.
     fn new(synced: &[usize], unsynced: &[usize]) -> Self {
         let directory = tempfile::tempdir().unwrap();
@@ -336,7 +336,7 @@ fn a_power_cut_leaves_what_was_synced_and_no_hole() {
     ] {
         // The synced part ends at a different page offset each time.
         for synced in [&[700, 20][..], &[], &[3 * BLOCK + 1]] {
-            let cut = Cut::new(synced, unsynced);
+            let cut = PowerLossFixture::new(synced, unsynced);
             let first = cut.synced.next_multiple_of(SECTOR);
             let pages: Vec<usize> = (first..cut.bytes.len()).step_by(7 * 4096).collect();
             let begins = std::iter::once(cut.synced).chain(pages);
@@ -379,7 +379,7 @@ fn damage_before_a_sync_is_refused_and_left_as_it_is() {
     }
     let log = newest_log(rocks.db.path());
     let bytes = fs::read(&log).unwrap();
-    let cut = Cut {
+    let cut = PowerLossFixture {
         directory,
         log,
         synced: bytes.len(),

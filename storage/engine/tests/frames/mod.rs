@@ -6,7 +6,7 @@ use tollbook_audit::Frame;
 use tollbook_audit::frame::next_frame;
 use tollbook_audit::head::{FrameOrigin, Head};
 use tollbook_audit::record::Micros;
-use tollbook_storage::{ChainPlace, HeadPlace, SegmentFrame};
+use tollbook_storage::{ChainPosition, HeadPosition, SegmentFrame};
 
 pub(crate) struct Frames(Vec<Frame>);
 
@@ -52,20 +52,20 @@ impl Frames {
     }
 
     /// The segments that contain the first `count` frames.
-    pub(crate) fn book(&self, count: usize) -> BTreeMap<u64, Vec<u8>> {
-        let mut book: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
+    pub(crate) fn audit_log(&self, count: usize) -> BTreeMap<u64, Vec<u8>> {
+        let mut audit_log: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
         for frame in self.0.iter().take(count) {
-            let segment = book.entry(frame.segment_first_index).or_default();
+            let segment = audit_log.entry(frame.segment_first_index).or_default();
             segment.extend_from_slice(&frame.bytes);
         }
-        book
+        audit_log
     }
 
     /// The chain position after the first `count` frames.
-    pub(crate) fn place(&self, count: usize) -> ChainPlace {
+    pub(crate) fn place(&self, count: usize) -> ChainPosition {
         let last = &self.0[count - 1];
         let header = next_frame(&last.bytes).unwrap().unwrap().header;
-        ChainPlace {
+        ChainPosition {
             log_id: header.log_id,
             frames: last.frame_no + 1,
             records: last.first_index + u64::from(last.count),
@@ -74,9 +74,9 @@ impl Frames {
     }
 
     /// The head after the first `count` frames.
-    pub(crate) fn head(&self, count: usize) -> HeadPlace {
+    pub(crate) fn head(&self, count: usize) -> HeadPosition {
         let last = &self.0[count - 1];
-        HeadPlace {
+        HeadPosition {
             segment: last.segment_first_index,
             bytes: last.segment_offset + last.bytes.len() as u64,
             hash: last.hash,

@@ -1,9 +1,9 @@
 //! Crashes at every step of installing a snapshot and backfilling the audit log.
 
-use tollbook_storage::{Crash, Disk, Engine, HeadPlace, Memory, TakeError};
+use tollbook_storage::{Crash, Disk, Engine, HeadPosition, Memory, ReceiveSegmentError};
 
 use super::super::frames::Frames;
-use super::{HEAD, book, bring_head, fill_all, frames};
+use super::{HEAD, audit_log, bring_head, fill_all, frames};
 
 /// How many frames the node has before the snapshot.
 const BEFORE: [usize; 3] = [0, 2, 6];
@@ -20,7 +20,7 @@ fn old_node(frames: &Frames, count: usize) -> Disk {
 }
 
 /// Installs the snapshot, appends the frames after its head, then fills the gaps.
-fn arrive(engine: &Memory, frames: &Frames) -> Result<(), TakeError> {
+fn arrive(engine: &Memory, frames: &Frames) -> Result<(), ReceiveSegmentError> {
     if engine.applied()?.unwrap().index < HEAD as u64 {
         bring_head(engine, frames)?;
         engine.replace_state(HEAD as u64, b"", &[])?;
@@ -35,7 +35,7 @@ fn arrive(engine: &Memory, frames: &Frames) -> Result<(), TakeError> {
 }
 
 /// Adopts or discards the staged segment, as startup does.
-fn settle(engine: &Memory, frames: &Frames) -> Result<(), TakeError> {
+fn settle(engine: &Memory, frames: &Frames) -> Result<(), ReceiveSegmentError> {
     if engine.applied()?.unwrap().index == HEAD as u64 {
         engine.adopt_head()?;
         assert!(holds(engine, frames.head(HEAD)));
@@ -45,15 +45,15 @@ fn settle(engine: &Memory, frames: &Frames) -> Result<(), TakeError> {
     Ok(())
 }
 
-fn holds(engine: &Memory, head: HeadPlace) -> bool {
+fn holds(engine: &Memory, head: HeadPosition) -> bool {
     let at = head.bytes - 32;
     engine.read_segment(head.segment, at, 32).unwrap() == head.hash
 }
 
 /// Checks that each segment is the newest, unchanged or complete, and a prefix of the cluster's.
 fn check(engine: &Memory, frames: &Frames, before: usize) {
-    let whole = frames.book(12);
-    let ours = frames.book(before);
+    let whole = frames.audit_log(12);
+    let ours = frames.audit_log(before);
     let held = engine.segments();
     for (at, held) in held.iter().enumerate() {
         let bytes = engine.read_segment(held.segment, 0, 1 << 30).unwrap();
@@ -85,7 +85,7 @@ fn a_power_loss_at_any_step_leaves_all_or_nothing_of_each_segment() {
                 check(&engine, &frames, before);
                 settle(&engine, &frames).unwrap();
                 arrive(&engine, &frames).unwrap();
-                assert_eq!(book(&engine), frames.book(12));
+                assert_eq!(audit_log(&engine), frames.audit_log(12));
                 assert_eq!(engine.missing(), []);
             }
         }
@@ -102,7 +102,7 @@ fn holes_of_several_snapshots_are_filled_one_after_another() {
         let head = frames.head(count);
         let place = frames.place(count);
         let incoming = tollbook_storage::Incoming::head(head.segment, head.bytes, place);
-        super::bring(&engine, incoming, &frames.book(count)[&head.segment]).unwrap();
+        super::bring(&engine, incoming, &frames.audit_log(count)[&head.segment]).unwrap();
         engine.adopt_head().unwrap();
         assert!(holds(&engine, head));
     }
@@ -113,11 +113,11 @@ fn holes_of_several_snapshots_are_filled_one_after_another() {
         .collect();
     let expected = [(Some(0), 4), (Some(4), 17), (Some(17), 30)];
     assert_eq!(ends, expected);
-    let whole = frames.book(40);
+    let whole = frames.audit_log(40);
     while let Some(hole) = super::newest_hole(&engine) {
         let (segment, bytes) = super::segment_below(&whole, &hole);
         let incoming = tollbook_storage::Incoming::segment(segment, &hole);
         super::bring(&engine, incoming, bytes).unwrap();
     }
-    assert_eq!(book(&engine), whole);
+    assert_eq!(audit_log(&engine), whole);
 }

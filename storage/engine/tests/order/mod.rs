@@ -19,7 +19,7 @@ fn many() -> (Real, Frames) {
     let folder = real.paths().segments;
     fs::create_dir_all(&folder).unwrap();
     // Write all but the last directly. The last is appended through the engine.
-    for (segment, bytes) in frames.book(SEGMENTS - 1) {
+    for (segment, bytes) in frames.audit_log(SEGMENTS - 1) {
         let mut file = File::create(folder.join(format!("{segment:020}.tbs"))).unwrap();
         file.write_all(&bytes).unwrap();
     }
@@ -27,7 +27,7 @@ fn many() -> (Real, Frames) {
 }
 
 #[test]
-fn a_start_looks_only_into_new_segments_and_misses_those_that_are_gone() {
+fn startup_checks_only_new_segments_but_notices_deleted_ones() {
     let (real, frames) = many();
     let engine = real.open();
     engine.append_frame(frames.get(SEGMENTS - 1)).unwrap();

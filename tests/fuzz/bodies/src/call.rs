@@ -3,12 +3,12 @@
 use std::sync::LazyLock;
 
 use tollbook_mcp::{Message, MessageLimits, Parser, Reader, ToolCall};
-use tollbook_policy::json::{InstructionSet, Json, Kind, ProfileLimits, Spare, Value, parse};
+use tollbook_policy::json::{InstructionSet, Json, Kind, ProfileLimits, TapeBuffers, Value, parse};
 use tollbook_policy::{Policy, check};
 
 use crate::outcome::Outcome;
 use crate::skim::skims_alike;
-use crate::tree::{Spelling, Tree};
+use crate::tree::{EncodingStyle, Tree};
 
 const JSON: ProfileLimits = MessageLimits::DEFAULT.json;
 
@@ -58,7 +58,9 @@ fn each_instruction_set(text: &str, scalar: Option<&Json>) {
     for set in InstructionSet::available() {
         for spaces in [0, 64] {
             let padded = text.to_owned() + &" ".repeat(spaces);
-            let read = set.read(padded.into(), &JSON, &mut Spare::default()).ok();
+            let read = set
+                .read(padded.into(), &JSON, &mut TapeBuffers::default())
+                .ok();
             let seen = read.map(|json| (spans(&json), Tree::of_ours(json.root())));
             assert_eq!(seen, expected, "{set:?}");
         }
@@ -76,7 +78,7 @@ fn decided(message: &Message, tree: &Tree, reader: &mut Reader) {
     assert_eq!(params.get("arguments").is_some(), arguments.is_some());
     let outcome = Outcome::of(&RICH, &name, arguments);
     assert_eq!(Outcome::of(&RICH, &name, arguments), outcome);
-    for spelling in [Spelling::Odd, Spelling::Plain] {
+    for spelling in [EncodingStyle::Odd, EncodingStyle::Plain] {
         let text = tree.write(spelling);
         // Escapes are longer: a name or id may now be over its limit.
         if let Ok(again) = reader.read(text.into_bytes()) {

@@ -1,7 +1,7 @@
 //! Generates documents on which JSON parsers are known to disagree: valid, nearly valid and
 //! hostile.
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 /// Numbers of all forms. The last ones are not valid JSON.
 const NUMBERS: [&str; 52] = [
@@ -156,7 +156,7 @@ const NOISE: [&[u8]; 14] = [
 
 /// Generates the document for a seed. About half are meant to be accepted.
 pub fn document(seed: u64) -> Vec<u8> {
-    let mut dice = Dice::new(seed);
+    let mut dice = SeededRng::new(seed);
     let mut writer = Writer {
         faults: if dice.percent(50) { 0 } else { 15 },
         text: Vec::new(),
@@ -190,7 +190,7 @@ pub fn document(seed: u64) -> Vec<u8> {
 }
 
 struct Writer {
-    dice: Dice,
+    dice: SeededRng,
     /// The chance, in percent, of injecting a fault at each position.
     faults: usize,
     text: Vec<u8>,

@@ -2,9 +2,8 @@
 //!
 //! `make fuzz` searches for inputs that break a property. `cargo test` runs every saved input.
 
-mod book;
+mod audit_log;
 mod call;
-mod dice;
 mod documents;
 mod head;
 mod naive;
@@ -12,31 +11,32 @@ mod outcome;
 mod peer;
 mod policy;
 mod regex;
+mod rng;
 mod server;
 mod skim;
 mod tools;
 mod tree;
 
-pub use self::book::book;
+pub use self::audit_log::audit_log;
 pub use self::call::call;
-pub use self::dice::Dice;
 pub use self::documents::document;
 pub use self::head::head;
 pub use self::outcome::Outcome;
 pub use self::peer::peer;
 pub use self::policy::policy;
 pub use self::regex::regex;
+pub use self::rng::SeededRng;
 pub use self::server::server;
 pub use self::skim::skims_alike;
 pub use self::tools::tools;
-pub use self::tree::{Spelling, Tree};
+pub use self::tree::{EncodingStyle, Tree};
 
 /// A fuzz target. Panics if its property does not hold for the input.
 pub type Body = fn(&[u8]);
 
 /// The targets by their names.
 pub const TARGETS: [(&str, Body); 8] = [
-    ("book", book),
+    ("audit_log", audit_log),
     ("call", call),
     ("head", head),
     ("peer", peer),

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 
-use tollbook_raft::{FrameReader, PeerBytes};
+use tollbook_raft::{FrameReader, PeerMessageFormat};
 use tollbook_state::codec::{decode_batch, encode_batch};
 use tollbook_state::command::{
     Batch, BatchId, Command, Genesis, GrantId, GrantPut, LimitRow, PolicyDigest, PolicyPut,
@@ -42,7 +42,7 @@ pub fn peer(data: &[u8]) {
         return;
     };
     let kind = usize::from(*kind);
-    if let Some(form) = PeerBytes::ALL.get(kind) {
+    if let Some(form) = PeerMessageFormat::ALL.get(kind) {
         if let Some(again) = form.again(bytes) {
             assert_eq!(again, bytes, "{form:?}");
         }

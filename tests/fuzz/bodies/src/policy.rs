@@ -6,7 +6,7 @@ use tollbook_policy::json::{Json, ProfileLimits, parse};
 use tollbook_policy::{Finding, Policy, check};
 
 use crate::outcome::Outcome;
-use crate::tree::{Spelling, Tree};
+use crate::tree::{EncodingStyle, Tree};
 
 /// The most tools of a policy to call, in addition to two unlisted ones.
 const TOOLS_MAX: usize = 8;
@@ -64,7 +64,7 @@ fn loaded(text: &str, policy: &Policy) {
     for row in policy.limits() {
         assert!(tree.at(&row.pointer).is_some(), "{row:?}");
     }
-    let odd = tree.write(Spelling::Odd);
+    let odd = tree.write(EncodingStyle::Odd);
     let others = [
         Some(text),
         (odd.len() <= tollbook_policy::limits::POLICY_BYTES).then_some(&odd),

@@ -4,8 +4,8 @@ use std::str::from_utf8;
 
 use serde_json::Value;
 
-use tollbook_mcp::inspect::{RpcResponse, ServerMessage, inspect, usual_response};
-use tollbook_mcp::sse::{Event, Splitter, frame, one_reading};
+use tollbook_mcp::inspect::{RpcResponse, ServerMessage, classify_simple_response, inspect};
+use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, frame};
 use tollbook_policy::ResultReader;
 
 use crate::skim::skims_alike;
@@ -105,8 +105,8 @@ fn naive(stream: &[u8]) -> Vec<Vec<u8>> {
 fn passes(event: Event) {
     let Some(data) = event.data else { return };
     message(&data);
-    let passed = one_reading(event.raw);
-    assert_eq!(one_reading(passed.clone()), passed);
+    let passed = escape_extra_line_breaks(event.raw);
+    assert_eq!(escape_extra_line_breaks(passed.clone()), passed);
     let again = events(&passed, usize::MAX).map(|events| told(&events));
     let ours = events(&frame(&data), usize::MAX).map(|events| told(&events));
     let Ok(json) = serde_json::from_slice::<Value>(&data) else {
@@ -130,7 +130,10 @@ fn message(bytes: &[u8]) {
     if let Ok(text) = from_utf8(bytes) {
         skims_alike(text);
     }
-    if let Some(usual) = ResultReader::default().read(bytes).and_then(usual_response) {
+    if let Some(usual) = ResultReader::default()
+        .read(bytes)
+        .and_then(classify_simple_response)
+    {
         assert_eq!(ServerMessage::Response(usual), seen);
     }
     if let ServerMessage::Rubbish(_) = seen {

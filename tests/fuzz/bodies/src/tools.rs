@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Delivery, Policy, Schema, check};
 
-use crate::tree::{Spelling, Tree};
+use crate::tree::{EncodingStyle, Tree};
 
 const DEPTH: u32 = 32;
 const RULES: &str = r#"{ "version": "1", "tools": { "*": { "results": [
@@ -32,7 +32,7 @@ pub fn tools(data: &[u8]) {
     let Some(tree) = Tree::read(value, DEPTH) else {
         return;
     };
-    let spellings = [value.to_owned(), tree.write(Spelling::Odd)];
+    let spellings = [value.to_owned(), tree.write(EncodingStyle::Odd)];
     let fits = spellings.clone().map(|text| {
         let json = parse(text, &ProfileLimits::CALL).ok()?;
         match schema.as_ref().ok()?.validate_closed(json.root()) {

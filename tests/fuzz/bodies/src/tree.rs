@@ -25,7 +25,7 @@ pub enum Tree {
 
 /// How to re-encode a document, preserving only its meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Spelling {
+pub enum EncodingStyle {
     /// Escape every character of strings and keys, reverse the fields, and add whitespace
     /// everywhere.
     Odd,
@@ -143,14 +143,14 @@ impl Tree {
     }
 
     /// Serializes the value.
-    pub fn write(&self, spelling: Spelling) -> String {
+    pub fn write(&self, spelling: EncodingStyle) -> String {
         let mut into = String::new();
         self.write_into(&mut into, spelling);
         into
     }
 
-    fn write_into(&self, into: &mut String, spelling: Spelling) {
-        let odd = spelling == Spelling::Odd;
+    fn write_into(&self, into: &mut String, spelling: EncodingStyle) {
+        let odd = spelling == EncodingStyle::Odd;
         let space = if odd { "\n\t" } else { "" };
         match self {
             Self::Array(elements) => {

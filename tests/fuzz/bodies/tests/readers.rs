@@ -7,7 +7,7 @@ use tollbook_policy::json::{ProfileLimits, parse};
 const DOCUMENTS: u64 = 30_000;
 
 #[test]
-fn what_the_gate_accepts_is_read_alike_at_every_path() {
+fn all_parsers_agree_on_accepted_documents() {
     let (mut accepted, mut paths) = (0, 0);
     for seed in 0..DOCUMENTS {
         let bytes = document(seed);

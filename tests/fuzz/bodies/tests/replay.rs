@@ -17,7 +17,7 @@ fn corpus(text: &str) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn everything_that_was_kept_holds() {
+fn all_saved_inputs_pass() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     for (target, body) in TARGETS {
         let file = here.join("corpus").join(target).with_extension("jsonl");

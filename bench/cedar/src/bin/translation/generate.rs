@@ -23,9 +23,9 @@ pub fn schema() -> Value {
 }
 
 /// SplitMix64.
-pub struct Dice(pub u64);
+pub struct CaseGenerator(pub u64);
 
-impl Dice {
+impl CaseGenerator {
     pub fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -19,7 +19,7 @@ use tollbook_authoring::tools::DescribedTool;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Counters, Pin, Policy};
 
-use self::generate::{Dice, TOOLS};
+use self::generate::{CaseGenerator, TOOLS};
 
 const CALLS_PER_POLICY: u64 = 20;
 
@@ -61,7 +61,7 @@ fn main() -> ExitCode {
         eprintln!("usage: translation [PAIRS] [SEED]");
         return ExitCode::FAILURE;
     };
-    let mut dice = Dice(seed);
+    let mut dice = CaseGenerator(seed);
     for (name, one) in [
         ("export", exported as fn(&mut _, &mut _) -> _),
         ("import", imported),
@@ -137,7 +137,7 @@ fn cedar_allows(
     Ok(request.is_ok_and(|request| decide(request).decision() == Decision::Allow))
 }
 
-fn exported(dice: &mut Dice, counts: &mut Counts) -> Result<(), Failure> {
+fn exported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure> {
     let text = dice.policy().to_string();
     let policy = tollbook_policy::load(&text).map_err(|found| format!("{text}: {found:?}"))?;
     let tools = TOOLS
@@ -167,7 +167,7 @@ fn exported(dice: &mut Dice, counts: &mut Counts) -> Result<(), Failure> {
     Ok(())
 }
 
-fn imported(dice: &mut Dice, counts: &mut Counts) -> Result<(), Failure> {
+fn imported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure> {
     let text = dice.cedar();
     let policies: PolicySet = text.parse().map_err(|error| format!("{text}: {error}"))?;
     let options = ImportOptions {

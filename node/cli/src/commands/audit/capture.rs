@@ -15,7 +15,7 @@ const ROUTE: [&str; 2] = ["audit", "capture"];
 
 #[derive(Debug, thiserror::Error)]
 #[error("this permanently deletes all payloads older than {0}; pass `--yes` to confirm")]
-struct Unconfirmed(String);
+struct CaptureUnconfirmed(String);
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct CaptureArgs {
@@ -54,7 +54,7 @@ pub(super) fn run(args: CaptureArgs, output: Output) -> Result<Exit, Failure> {
     let mut status: CaptureStatus = client.get(&ROUTE)?;
     let shorter = args.retention.filter(|new| *new < status.retention_seconds);
     if let Some(seconds) = shorter.filter(|_| status.has_captured && !args.yes) {
-        return Err(failure(Exit::Usage, Unconfirmed(written(seconds))));
+        return Err(failure(Exit::Usage, CaptureUnconfirmed(written(seconds))));
     }
     if change != CaptureChange::default() {
         status = client.send(Method::PUT, &ROUTE, &change)?;

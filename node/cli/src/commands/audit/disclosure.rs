@@ -13,7 +13,7 @@ use serde::Deserialize;
 use tollbook_audit::commitment::{DELIVERED, REPLY};
 use tollbook_audit::dir::{self, ProveError, RecordToProve};
 use tollbook_audit::disclosure::{Disclosure, DisclosureError};
-use tollbook_audit::evidence::{EvidenceQuery, When, day_of};
+use tollbook_audit::evidence::{EvidenceQuery, TimeInput, day_of};
 use tollbook_audit::proof::Proof;
 use tollbook_audit::read::RecordView;
 use tollbook_audit::{Micros, unhex};
@@ -79,7 +79,7 @@ pub(in crate::commands) struct EraseArgs {
 
 /// The one field of the record that is needed.
 #[derive(Deserialize)]
-struct OfGrant {
+struct RecordGrantField {
     grant: String,
 }
 
@@ -122,7 +122,7 @@ pub(super) fn disclose(disclose: Disclose) -> Result<Exit, Failure> {
     {
         return Err(failure(Exit::NotFound, DisclosureError::None));
     }
-    let of: Result<OfGrant, _> = serde_json::from_str(&proof.record);
+    let of: Result<RecordGrantField, _> = serde_json::from_str(&proof.record);
     let of = of.map_err(|error| failure(Exit::Inconclusive, error))?;
     let asked = OpeningOf {
         grant: of.grant,
@@ -155,7 +155,7 @@ pub(super) fn check(check: &CheckDisclosure) -> Result<Exit, Failure> {
 }
 
 pub(super) fn erase(erase: EraseArgs, output: Output) -> Result<Exit, Failure> {
-    let day = erase.day.as_deref().map(When::read).transpose();
+    let day = erase.day.as_deref().map(TimeInput::read).transpose();
     let day = day.map_err(|error| failure(Exit::Usage, error))?;
     let period = EvidenceQuery::new(None, erase.from.as_deref(), erase.to.as_deref());
     let period = period.map_err(|error| failure(Exit::Usage, error))?;

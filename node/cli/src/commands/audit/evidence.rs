@@ -83,7 +83,7 @@ impl EvidenceFilterArgs {
         let options = VerifyOptions {
             trust: self.trust.clone(),
             known: self.known.clone(),
-            progress: dir::shown_on_terminal(),
+            progress: dir::terminal_progress_bar(),
             ..VerifyOptions::default()
         };
         Ok((wanted.of_user(self.user.as_deref()), options))
@@ -114,7 +114,7 @@ pub(super) fn report(AuditReportArgs { of, format }: &AuditReportArgs) -> Result
 
 pub(super) fn attach(attach: &Attach) -> Result<Exit, Failure> {
     let trust = attach.trust.clone();
-    let trust = trust.unwrap_or_else(|| dir::trust_beside(&attach.dir));
+    let trust = trust.unwrap_or_else(|| dir::default_trust_path(&attach.dir));
     let url = attach.from.to_str().and_then(|from| Url::parse(from).ok());
     let cosigned = match url.filter(|url| ["http", "https"].contains(&url.scheme())) {
         Some(url) => witness::ask(&attach.dir, &url).map_err(|error| failure(error.exit(), error)),

@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use tollbook_audit::Micros;
 use tollbook_audit::dir::{self, Records, RecordsError, VerifyOptions};
-use tollbook_audit::evidence::{EvidenceQuery, SignedRecords, When};
+use tollbook_audit::evidence::{EvidenceQuery, SignedRecords, TimeInput};
 use tollbook_audit::read::RecordKind;
 use tollbook_evidence::history::{
     AccessRow, AccessTable, ChangeFilter, HISTORY_KINDS, History, RecordedChange,
@@ -391,7 +391,7 @@ fn csv_line(cells: &[&str]) -> Result<(), Failure> {
 }
 
 pub(super) fn access(args: AccessArgs, output: Output) -> Result<Exit, Failure> {
-    let at = args.at.as_deref().map(When::read).transpose();
+    let at = args.at.as_deref().map(TimeInput::read).transpose();
     let at = at.map_err(|error| failure(Exit::Usage, error))?;
     let (source, format) = args.of.open(output)?;
     #[expect(clippy::disallowed_methods, reason = "a command has no node's clock")]
@@ -488,7 +488,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_before_the_oldest_record_are_said_to_be_left_out() {
+    fn a_period_before_the_oldest_record_is_reported_as_incomplete() {
         let pruned = br#"{"v":2,"k":"seal","t":5,"node":1}"#;
         assert!(before_first(pruned, Micros(0)).is_some());
         assert!(before_first(pruned, Micros(5)).is_some());

@@ -16,12 +16,12 @@ pub(in crate::commands) struct Prove {
     #[arg(env = "TOLLBOOK_DIR", value_name = "DIR")]
     dir: PathBuf,
     #[command(flatten)]
-    wanted: Which,
+    wanted: ProofTargetArgs,
 }
 
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
-struct Which {
+struct ProofTargetArgs {
     /// Prove the intent record of this call
     #[arg(long, value_name = "ID")]
     call: Option<String>,
@@ -64,7 +64,7 @@ pub(super) fn prove(Prove { dir, wanted }: Prove) -> Result<Exit, Failure> {
 }
 
 pub(super) fn consistency(Consistency { dir, known }: &Consistency) -> Result<Exit, Failure> {
-    let growth = dir::prove_growth(dir, known.as_deref()).map_err(not_proved)?;
+    let growth = dir::prove_consistency(dir, known.as_deref()).map_err(not_proved)?;
     out::bytes(growth.to_string().as_bytes())?;
     Ok(Exit::Done)
 }
@@ -82,7 +82,7 @@ pub(super) fn check(
 /// Prints the proven record to stdout, and the result of the check to stderr.
 pub(super) fn shown(shown: Result<CheckedProof, CheckError>) -> Result<Exit, Failure> {
     let shown = shown.map_err(|error| {
-        let exit = if error.is_verdict() {
+        let exit = if error.is_decision() {
             Exit::Negative
         } else {
             Exit::Inconclusive

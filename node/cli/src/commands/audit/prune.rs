@@ -3,7 +3,7 @@
 use clap::Args;
 use http::Method;
 
-use tollbook_audit::evidence::When;
+use tollbook_audit::evidence::TimeInput;
 use tollbook_control::admin::api::{Prunable, Pruning};
 
 use super::proof::failure;
@@ -25,7 +25,7 @@ pub(in crate::commands) struct PruneArgs {
 }
 
 pub(super) fn prune(prune: PruneArgs, output: Output) -> Result<Exit, Failure> {
-    let before = When::read(&prune.before).map_err(|error| failure(Exit::Usage, error))?;
+    let before = TimeInput::read(&prune.before).map_err(|error| failure(Exit::Usage, error))?;
     let asked = Pruning {
         before_us: before.begin.0,
         sure: prune.yes,

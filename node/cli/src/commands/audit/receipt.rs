@@ -181,7 +181,7 @@ fn records(
         trust: args.trust.clone(),
         // A partial export has no frames.
         seen: seen.parse().ok().filter(|_| !dir::is_partial(&args.export)),
-        progress: dir::shown_on_terminal(),
+        progress: dir::terminal_progress_bar(),
         ..VerifyOptions::default()
     };
     let report = dir::verify(&args.export, &options);

@@ -35,7 +35,7 @@ pub(super) fn run(args: RecheckArgs, output: Output) -> Result<Exit, Failure> {
     let options = VerifyOptions {
         trust: args.trust,
         known: args.known,
-        progress: dir::shown_on_terminal(),
+        progress: dir::terminal_progress_bar(),
         ..VerifyOptions::default()
     };
     // Violations are printed as they are found, since there can be more than fit in memory.

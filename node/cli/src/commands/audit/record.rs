@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_one_line_with_what_matters() {
+    fn a_record_is_one_line_with_its_key_fields() {
         let denied = br#"{"index":7,"v":1,"k":"intent","call":"c1","t":1700000000000000,"node":1,
             "gs":3,"grant":"g","label":"ci-bot","client":"x","server":"s","server_name":"gh",
             "method":"tools/call","tool":"refund","verdict":"deny","rule":"/default"}"#;
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_record_is_shown_as_it_is() {
+    fn an_unparsable_line_is_printed_verbatim() {
         assert_eq!(row(b"not json"), "not json");
     }
 }

@@ -9,7 +9,7 @@ use url::Url;
 
 use tollbook_audit::dir::WitnessError;
 use tollbook_control::witness;
-use tollbook_export::witness::{NotWitnessed, WitnessExchange, submission_url};
+use tollbook_export::witness::{CosignatureError, WitnessExchange, submission_url};
 use tollbook_gate::listen::bind;
 
 use super::proof::failure;
@@ -34,22 +34,24 @@ pub(in crate::commands) struct WitnessArgs {
 
 /// Why a witness that was asked did not sign.
 #[derive(Debug, Error)]
-pub(super) enum Unsigned {
+pub(super) enum WitnessRequestError {
     /// The witness did not accept the checkpoint.
     #[error(transparent)]
-    Refused(#[from] NotWitnessed),
+    Refused(#[from] CosignatureError),
     /// The request failed without a response.
     #[error("the request to the witness at {url} failed")]
     Silent { url: Url, source: Box<ClientError> },
 }
 
-impl Unsigned {
+impl WitnessRequestError {
     pub(super) fn exit(&self) -> Exit {
         match self {
-            Self::Refused(NotWitnessed::Ahead { .. }) => Exit::Inconclusive,
-            Self::Refused(NotWitnessed::Forked { .. }) => Exit::Negative,
-            Self::Refused(NotWitnessed::Growth(_) | NotWitnessed::Refused { .. }) => Exit::Failed,
-            Self::Refused(NotWitnessed::Moving) | Self::Silent { .. } => Exit::Temporary,
+            Self::Refused(CosignatureError::Ahead { .. }) => Exit::Inconclusive,
+            Self::Refused(CosignatureError::Forked { .. }) => Exit::Negative,
+            Self::Refused(CosignatureError::Growth(_) | CosignatureError::Refused { .. }) => {
+                Exit::Failed
+            }
+            Self::Refused(CosignatureError::Moving) | Self::Silent { .. } => Exit::Temporary,
         }
     }
 }
@@ -90,11 +92,11 @@ pub(super) fn run(witness: WitnessArgs) -> Result<Exit, Failure> {
 
 /// Asks a witness to sign the newest checkpoint of the audit log in `dir`. Returns the checkpoint
 /// with the witness's signature line.
-pub(super) fn ask(dir: &Path, witness: &Url) -> Result<String, Unsigned> {
+pub(super) fn ask(dir: &Path, witness: &Url) -> Result<String, WitnessRequestError> {
     let (url, mut exchange) = (submission_url(witness.clone()), WitnessExchange::default());
     loop {
         let asked = ask_once(&url, exchange.request(dir)?);
-        let (status, body) = asked.map_err(|source| Unsigned::Silent {
+        let (status, body) = asked.map_err(|source| WitnessRequestError::Silent {
             url: url.clone(),
             source: Box::new(source),
         })?;

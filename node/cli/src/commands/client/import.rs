@@ -14,12 +14,12 @@ use http::Method;
 use serde::Serialize;
 use url::Url;
 
-use tollbook_clients::{Client as Kind, Does, Import, Move, ReadError, files, read};
+use tollbook_clients::{Client as Kind, Import, ImportAction, Move, ReadError, files, read};
 use tollbook_control::admin::api::{
     self, CredentialSet, CredentialValue, GrantMade, GrantNew, GrantServerNew, HeaderReference,
     ServerNew, Transport,
 };
-use tollbook_control::dir::write_whole;
+use tollbook_control::dir::write_atomically;
 use tollbook_state::UserKey;
 
 use super::{TOKENS, harmless, home, link, locate, token_file};
@@ -89,11 +89,17 @@ pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure
     } else {
         (None, servers.unwrap_or_default())
     };
-    let gates = hosts(&servers);
-    let mut gate = client.map(|client| ImportTarget { client, servers });
+    let gateways = hosts(&servers);
+    let mut gateway = client.map(|client| ImportTarget { client, servers });
     let (mut rows, mut exit) = (Vec::new(), Exit::Done);
     for (kind, path) in found {
-        match one(&asked, (kind, &path), &gates, gate.as_mut(), &mut rows) {
+        match one(
+            &asked,
+            (kind, &path),
+            &gateways,
+            gateway.as_mut(),
+            &mut rows,
+        ) {
             Ok(true) if exit == Exit::Done => exit = Exit::Negative,
             Ok(_) => {}
             Err(failure) => {
@@ -139,40 +145,40 @@ fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, Failure> {
 fn one(
     asked: &ImportArgs,
     (kind, path): (Kind, &Path),
-    gates: &[String],
-    gate: Option<&mut ImportTarget>,
+    gateways: &[String],
+    gateway: Option<&mut ImportTarget>,
     rows: &mut Vec<ImportRow>,
 ) -> Result<bool, Failure> {
     let found = files::inspect(path).map_err(|error| failed(Exit::Inconclusive, error))?;
     let text = found
         .text()
         .map_err(|error| failed(Exit::Inconclusive, error))?;
-    let gates: Vec<&str> = gates.iter().map(String::as_str).collect();
+    let gateways: Vec<&str> = gateways.iter().map(String::as_str).collect();
     let broken = |source: ReadError| {
         let path = path.to_owned();
         failed(Exit::Inconclusive, UnusableFile { path, source })
     };
-    let mut import = read(kind, text, &gates).map_err(broken)?;
+    let mut import = read(kind, text, &gateways).map_err(broken)?;
     let file = harmless(&path.to_string_lossy());
     report(&import, &file, rows);
-    let (lies_open, unread) = (
-        import.lies_open(),
+    let (has_plaintext_secret, unread) = (
+        import.has_plaintext_secret(),
         import.unread(locate::is_server_list(path)),
     );
     match unread {
-        Some(error) if !lies_open => return Err(broken(error)),
+        Some(error) if !has_plaintext_secret => return Err(broken(error)),
         Some(error) => warn(&format!("`{file}`, {error}")),
         None if import.entries().is_empty() => note(&format!("`{file}` lists no MCP server")),
         None => {}
     }
-    let Some(gate) = gate.filter(|_| import.moves().next().is_some()) else {
-        return Ok(lies_open);
+    let Some(gateway) = gateway.filter(|_| import.moves().next().is_some()) else {
+        return Ok(has_plaintext_secret);
     };
     // A link is rejected before the gateway is changed.
     files::open(path).map_err(|error| failed(Exit::Inconclusive, error))?;
     let mut moved = Vec::new();
     for server in import.moves() {
-        moved.push(gate.take(asked, server)?);
+        moved.push(gateway.take(asked, server)?);
     }
     let mut endpoints = moved.into_iter();
     let new = import.edit(|server| Some(link(token_name(asked, server.name()), endpoints.next()?)));
@@ -201,8 +207,8 @@ fn one(
 fn report(import: &Import<'_>, file: &str, rows: &mut Vec<ImportRow>) {
     for entry in import.entries() {
         let (does, why) = match &entry.does {
-            Does::Move(_) => ("move", None),
-            Does::List(why) => ("list", Some(why.word())),
+            ImportAction::Move(_) => ("move", None),
+            ImportAction::List(why) => ("list", Some(why.word())),
         };
         let secrets = entry.secrets.iter().map(|secret| harmless(&secret.at));
         rows.push(ImportRow {
@@ -249,7 +255,7 @@ impl ImportTarget {
             Some(known) if asked.keep => known.name,
             Some(_) if !asked.own => {
                 let server = harmless(server.name());
-                return Err(failed(Exit::NotFound, KnownServer { server }));
+                return Err(failed(Exit::NotFound, ServerExistsError { server }));
             }
             Some(known) => {
                 // Add a separate server, so that other users continue to use the shared key.
@@ -284,7 +290,9 @@ impl ImportTarget {
             };
             let body = serde_json::to_vec(&value).unwrap_or_default();
             let path = ["credentials", &name];
-            let set = self.client.of_owner(Method::PUT, &path, owner, body.into());
+            let set = self
+                .client
+                .send_for_owner(Method::PUT, &path, owner, body.into());
             let _kept: CredentialSet = set?;
         }
         Ok(())
@@ -313,7 +321,7 @@ impl ImportTarget {
             ca: None,
             name: server.name().to_owned(),
             url: Some(whose(server.url())),
-            program: None,
+            stdio: None,
             headers: headers.collect(),
             transport: match server.transport() {
                 tollbook_clients::EntryTransport::Sse => Transport::Sse,
@@ -371,7 +379,7 @@ impl ImportTarget {
             path: folder,
             source,
         })?;
-        write_whole(&file, format!("{}\n", made.token).as_bytes(), 0o600)?;
+        write_atomically(&file, format!("{}\n", made.token).as_bytes(), 0o600)?;
         let variable = tollbook_clients::variable(server);
         note(&format!(
             "export {variable}=\"$(cat '{}')\"",
@@ -450,7 +458,7 @@ struct UnusableFile {
     "the gateway already has the server for `{server}`; pass `--own` to store this user's key as a \
      personal credential, or `--keep` to use the gateway's key"
 )]
-struct KnownServer {
+struct ServerExistsError {
     server: String,
 }
 

@@ -10,7 +10,7 @@ use flate2::write::GzEncoder;
 use serde::Serialize;
 
 use tollbook_control::admin::api::{Diagnosis, SettingsInUse};
-use tollbook_control::dir::{Dir, write_whole};
+use tollbook_control::dir::{Dir, write_atomically};
 use tollbook_control::process_log::without_secrets;
 use tollbook_control::version::SOFTWARE;
 use tollbook_upstream::clock::Clock;
@@ -57,7 +57,7 @@ pub(super) fn write(
         path: file.to_owned(),
         source,
     })?;
-    Ok(write_whole(file, &archive, 0o600)?)
+    Ok(write_atomically(file, &archive, 0o600)?)
 }
 
 fn json(value: &impl Serialize) -> Result<Vec<u8>, String> {

@@ -26,7 +26,7 @@ const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
 
 /// The decision for one call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct CallVerdict {
+pub(super) struct CallEvaluation {
     pub(super) verdict: &'static str,
     pub(super) rule: Option<String>,
     pub(super) pointer: Option<String>,
@@ -52,7 +52,7 @@ pub(super) enum MalformedCall {
 }
 
 /// A policy's text and compiled form, with the counters that earlier calls have used.
-pub(super) struct PolicyTrial {
+pub(super) struct OfflineEvaluator {
     pub(super) text: String,
     pub(super) policy: Policy,
     pub(super) counters: Counters,
@@ -62,11 +62,11 @@ pub(super) struct PolicyTrial {
 
 /// A well-formed call that can be evaluated.
 #[derive(Debug)]
-pub(super) struct TrialCall {
+pub(super) struct OfflineCall {
     json: Json,
 }
 
-impl PolicyTrial {
+impl OfflineEvaluator {
     pub(super) fn new(text: String, policy: Policy) -> Self {
         Self {
             text,
@@ -96,14 +96,14 @@ impl PolicyTrial {
     }
 
     /// Evaluates a call, and counts it against the limits.
-    pub(super) fn judge(&mut self, tool: &str, arguments: Option<Value<'_>>) -> CallVerdict {
+    pub(super) fn evaluate(&mut self, tool: &str, arguments: Option<Value<'_>>) -> CallEvaluation {
         let pin = Pin::Free(self.schemas.get(tool));
         let admitted = self.counters.admit(&self.policy, tool, arguments, pin);
-        admitted.map_or_else(CallVerdict::deny, |()| CallVerdict::allow())
+        admitted.map_or_else(CallEvaluation::deny, |()| CallEvaluation::allow())
     }
 }
 
-impl CallVerdict {
+impl CallEvaluation {
     pub(super) fn allow() -> Self {
         Self {
             verdict: ALLOW,
@@ -129,7 +129,7 @@ impl CallVerdict {
 }
 
 impl MalformedCall {
-    pub(super) fn line(&self) -> CallVerdict {
+    pub(super) fn line(&self) -> CallEvaluation {
         let (reason, message) = match self {
             Self::Arguments => ("arguments", "`arguments` is not an object".to_owned()),
             Self::Json(error) => ("json", format!("{error} (at byte {})", error.at)),
@@ -141,16 +141,16 @@ impl MalformedCall {
             Self::Tool => ("tool", "`tool` is not the name of a tool".to_owned()),
             Self::Utf8 => ("utf8", "not UTF-8".to_owned()),
         };
-        CallVerdict {
+        CallEvaluation {
             verdict: MALFORMED,
             reason: Some(reason.to_owned()),
             message: Some(message),
-            ..CallVerdict::default()
+            ..CallEvaluation::default()
         }
     }
 }
 
-impl TrialCall {
+impl OfflineCall {
     /// Parses a call with the strict JSON profile that the gateway uses.
     pub(super) fn read(bytes: Vec<u8>) -> Result<Self, MalformedCall> {
         let text = String::from_utf8(bytes).map_err(|_| MalformedCall::Utf8)?;

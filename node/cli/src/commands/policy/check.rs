@@ -27,7 +27,7 @@ pub(in crate::commands) struct PolicyCheckArgs {
 
 /// Findings of one file, as JSON.
 #[derive(Serialize)]
-struct Checked {
+struct CheckedPolicyFile {
     file: String,
     /// `None` if the policy has errors.
     digest: Option<String>,
@@ -57,7 +57,7 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
         for finding in &findings {
             shown = shown + &findings::render(&file, &text, finding) + "\n";
         }
-        all.push(Checked {
+        all.push(CheckedPolicyFile {
             file,
             digest,
             findings,

@@ -11,7 +11,7 @@ use tollbook_control::config::is_name;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Change, Direction};
 
-use super::call::{ALLOW, CallVerdict, PolicyTrial, TrialCall, each_call, no_calls};
+use super::call::{ALLOW, CallEvaluation, OfflineCall, OfflineEvaluator, each_call, no_calls};
 use crate::client::ClientError;
 use crate::commands::{Exit, Failure, NodeArgs, Output, findings, out, warn};
 use crate::text::plural;
@@ -36,8 +36,8 @@ pub(in crate::commands) struct Diff {
 /// The output of `policy diff`.
 #[derive(Serialize)]
 struct DiffReport {
-    old: Side,
-    new: Side,
+    old: DiffSide,
+    new: DiffSide,
     /// Whether the digests are equal: no change of meaning.
     same: bool,
     changes: Vec<ShownChange>,
@@ -45,7 +45,7 @@ struct DiffReport {
 }
 
 #[derive(Serialize)]
-struct Side {
+struct DiffSide {
     file: String,
     digest: String,
 }
@@ -67,30 +67,30 @@ struct CallDifferences {
     tightened: u64,
     /// Those of `total` that were not evaluated.
     unreadable: u64,
-    changed: Vec<ChangedVerdict>,
+    changed: Vec<ChangedDecision>,
 }
 
 /// A call that the two policies decide differently, or by different rules.
 #[derive(Serialize)]
-struct ChangedVerdict {
+struct ChangedDecision {
     line: u64,
     tool: Option<String>,
     direction: &'static str,
-    old: CallVerdict,
-    new: CallVerdict,
+    old: CallEvaluation,
+    new: CallEvaluation,
 }
 
 pub(in crate::commands) fn run(diff: Diff, output: Output) -> Result<Exit, Failure> {
     // Load both before returning, so that the errors of both are printed.
     let (old, new) = (
         current(&diff.old, diff.node)?,
-        PolicyTrial::open(&diff.new)?,
+        OfflineEvaluator::open(&diff.new)?,
     );
     let (Some(mut old), Some(mut new)) = (old, new) else {
         return Ok(Exit::Usage);
     };
     let calls = match &diff.calls {
-        Some(path) => Some(judge(path, &mut old, &mut new)?),
+        Some(path) => Some(evaluate(path, &mut old, &mut new)?),
         None => None,
     };
     let report = DiffReport {
@@ -113,34 +113,34 @@ pub(in crate::commands) fn run(diff: Diff, output: Output) -> Result<Exit, Failu
 }
 
 /// A file, or else the active revision of the policy with this name.
-fn current(old: &Path, node: NodeArgs) -> Result<Option<PolicyTrial>, Failure> {
+fn current(old: &Path, node: NodeArgs) -> Result<Option<OfflineEvaluator>, Failure> {
     let name = old
         .to_str()
         .filter(|name| is_name(name) && !name.ends_with(".json"));
     let Some(name) = name.filter(|_| !old.is_file()) else {
-        return PolicyTrial::open(old);
+        return OfflineEvaluator::open(old);
     };
     let client = match node.client() {
-        Err(Failure::Client(ClientError::NoNode)) => return PolicyTrial::open(old),
+        Err(Failure::Client(ClientError::NoNode)) => return OfflineEvaluator::open(old),
         client => client?,
     };
     let policy: api::Policy = client.get(&["policies", name])?;
     let text = policy.text.unwrap_or_default();
-    Ok(PolicyTrial::of_text(
+    Ok(OfflineEvaluator::of_text(
         old,
         text.trim_start_matches('\u{feff}').to_owned(),
     ))
 }
 
-fn side(path: &Path, trial: &PolicyTrial) -> Side {
-    Side {
+fn side(path: &Path, trial: &OfflineEvaluator) -> DiffSide {
+    DiffSide {
         file: path.display().to_string(),
         digest: hex(&trial.policy.digest()),
     }
 }
 
-fn changes(old: &PolicyTrial, new: &PolicyTrial) -> Vec<ShownChange> {
-    let read = |trial: &PolicyTrial| {
+fn changes(old: &OfflineEvaluator, new: &OfflineEvaluator) -> Vec<ShownChange> {
+    let read = |trial: &OfflineEvaluator| {
         parse(trial.text.clone(), &ProfileLimits::CALL)
             .expect("a policy that loads is within the bounds of a call")
     };
@@ -165,15 +165,15 @@ fn changes(old: &PolicyTrial, new: &PolicyTrial) -> Vec<ShownChange> {
     shown.collect()
 }
 
-fn judge(
+fn evaluate(
     path: &Path,
-    old: &mut PolicyTrial,
-    new: &mut PolicyTrial,
+    old: &mut OfflineEvaluator,
+    new: &mut OfflineEvaluator,
 ) -> Result<CallDifferences, Failure> {
     let mut calls = CallDifferences::default();
     let any = each_call(path, |number, bytes| {
         calls.total += 1;
-        let call = match TrialCall::read(bytes) {
+        let call = match OfflineCall::read(bytes) {
             Ok(call) => call,
             Err(fault) => {
                 calls.unreadable += 1;
@@ -187,7 +187,10 @@ fn judge(
             }
         };
         let (tool, arguments) = (call.tool(), call.arguments());
-        let (before, after) = (old.judge(&tool, arguments), new.judge(&tool, arguments));
+        let (before, after) = (
+            old.evaluate(&tool, arguments),
+            new.evaluate(&tool, arguments),
+        );
         let direction = match (before.verdict == ALLOW, after.verdict == ALLOW) {
             (false, true) => {
                 calls.loosened += 1;
@@ -200,7 +203,7 @@ fn judge(
             (true, true) | (false, false) => Direction::Neutral,
         };
         if before.verdict != after.verdict || before.rule != after.rule {
-            calls.changed.push(ChangedVerdict {
+            calls.changed.push(ChangedDecision {
                 line: number,
                 tool: Some(tool.into_owned()),
                 direction: direction.name(),
@@ -265,7 +268,7 @@ impl CallDifferences {
             changed,
         } = self;
         let mut text = String::new();
-        for ChangedVerdict {
+        for ChangedDecision {
             line,
             tool,
             direction,

@@ -12,8 +12,8 @@ use tollbook_policy::json::{Kind, ProfileLimits, parse_any_numbers};
 use tollbook_policy::{Schema, is_label};
 
 use super::call::{
-    ALLOW, CallVerdict, MalformedCall, PolicyTrial, TrialCall, each_call, no_calls, one_call,
-    text_of,
+    ALLOW, CallEvaluation, MalformedCall, OfflineCall, OfflineEvaluator, each_call, no_calls,
+    one_call, text_of,
 };
 use super::trace;
 use crate::commands::{Exit, Failure, Output, findings, out};
@@ -45,14 +45,14 @@ pub(in crate::commands) struct Eval {
 
 /// The JSON output for one call with `--trace`.
 #[derive(Serialize)]
-struct Traced<'t> {
+struct TracedDecision<'t> {
     #[serde(flatten)]
-    line: &'t CallVerdict,
+    line: &'t CallEvaluation,
     trace: trace::ShownTrace,
 }
 
 pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exit, Failure> {
-    let Some(mut trial) = PolicyTrial::open(&eval.policy)? else {
+    let Some(mut trial) = OfflineEvaluator::open(&eval.policy)? else {
         return Ok(Exit::Negative);
     };
     if let Some(path) = &eval.tools {
@@ -64,10 +64,10 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
         }
         trial.counters.add_seen(label.clone(), *bytes);
     }
-    let people = asked == Some(Output::Table);
+    let is_table = asked == Some(Output::Table);
     let mut exit = Exit::Done;
     let mut print = |bytes| {
-        let (line, text) = judge(&mut trial, bytes, eval, people)?;
+        let (line, text) = evaluate(&mut trial, bytes, eval, is_table)?;
         if line.verdict != ALLOW {
             exit = Exit::Negative;
         }
@@ -86,15 +86,15 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
 }
 
 /// Evaluates one call, and returns the decision with the text to print.
-fn judge(
-    trial: &mut PolicyTrial,
+fn evaluate(
+    trial: &mut OfflineEvaluator,
     bytes: Vec<u8>,
     eval: &Eval,
-    people: bool,
-) -> Result<(CallVerdict, String), Failure> {
-    let call = match TrialCall::read(bytes) {
+    is_table: bool,
+) -> Result<(CallEvaluation, String), Failure> {
+    let call = match OfflineCall::read(bytes) {
         Ok(call) => call,
-        Err(fault) => return malformed(fault, eval.trace, people),
+        Err(fault) => return malformed(fault, eval.trace, is_table),
     };
     let (tool, arguments) = (call.tool(), call.arguments());
     let trace = eval.trace.then(|| {
@@ -106,14 +106,14 @@ fn judge(
         );
         trace::ShownTrace::of(&trace, eval.show_values)
     });
-    let line = trial.judge(&tool, arguments);
-    let text = match (people, trace) {
+    let line = trial.evaluate(&tool, arguments);
+    let text = match (is_table, trace) {
         (true, trace) => {
             let head = headline(&line, &findings::shown(&tool, 60));
             head + &trace.map_or_else(String::new, |trace| trace.tree(&trial.text))
         }
         (false, None) => out::json_line(&line)?,
-        (false, Some(trace)) => out::json_line(&Traced { line: &line, trace })?,
+        (false, Some(trace)) => out::json_line(&TracedDecision { line: &line, trace })?,
     };
     Ok((line, text))
 }
@@ -121,14 +121,14 @@ fn judge(
 fn malformed(
     fault: MalformedCall,
     traced: bool,
-    people: bool,
-) -> Result<(CallVerdict, String), Failure> {
+    is_table: bool,
+) -> Result<(CallEvaluation, String), Failure> {
     let line = fault.line();
-    let text = if people {
+    let text = if is_table {
         headline(&line, "-")
     } else if traced {
         let trace = trace::ShownTrace::default();
-        out::json_line(&Traced { line: &line, trace })?
+        out::json_line(&TracedDecision { line: &line, trace })?
     } else {
         out::json_line(&line)?
     };
@@ -136,8 +136,8 @@ fn malformed(
 }
 
 /// Decision, tool, rule and reason on one line; the message, if any, on the next.
-fn headline(line: &CallVerdict, tool: &str) -> String {
-    let CallVerdict {
+fn headline(line: &CallEvaluation, tool: &str) -> String {
+    let CallEvaluation {
         verdict,
         rule,
         pointer: _,

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_meanwhile_stays() {
+    fn a_concurrent_change_is_not_overwritten() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("p.json");
         File::create(&path).unwrap().write_all(b"theirs").unwrap();

@@ -11,7 +11,7 @@ use tollbook_authoring::learn::{KnownArguments, LearnedPolicy, Learner, Observed
 use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, why_unavailable};
 use tollbook_policy::json::{ProfileLimits, parse};
 
-use super::call::{TrialCall, each_call};
+use super::call::{OfflineCall, each_call};
 use super::generated::{unusable, unwritable};
 use crate::client::ClientError;
 use crate::commands::audit::{CallSource, CallSourceArgs, ProgressLine};
@@ -111,7 +111,7 @@ pub(super) fn run(asked: LearnArgs, output: Output) -> Result<Exit, Failure> {
 
 fn of_file(path: &Path, learner: &mut Learner) -> Result<(), Failure> {
     let each = each_call(path, |line, bytes| {
-        let call = TrialCall::read(bytes).map_err(|fault| {
+        let call = OfflineCall::read(bytes).map_err(|fault| {
             let why = fault.line().message.unwrap_or_default();
             unusable(
                 path,

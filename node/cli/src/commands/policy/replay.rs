@@ -6,8 +6,8 @@ use clap::Args;
 use http::Method;
 
 use tollbook_audit::Micros;
-use tollbook_audit::evidence::When;
-use tollbook_control::admin::api::Rehearsal;
+use tollbook_audit::evidence::TimeInput;
+use tollbook_control::admin::api::ReplayReport;
 use tollbook_control::times::time;
 use tollbook_upstream::clock::Clock;
 
@@ -19,7 +19,7 @@ use crate::text::spelled_out;
 const SHOWN: usize = 10;
 
 #[derive(Args, Debug)]
-pub(in crate::commands) struct Rehearse {
+pub(in crate::commands) struct Replay {
     /// Name of the policy whose calls are replayed
     name: String,
     /// Draft policy file
@@ -31,7 +31,7 @@ pub(in crate::commands) struct Rehearse {
     node: NodeArgs,
 }
 
-pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(asked: Replay, output: Output) -> Result<Exit, Failure> {
     let text = read_text(&asked.file)?;
     if let Err(found) = tollbook_policy::check(&text) {
         for finding in api_all(&found) {
@@ -45,7 +45,7 @@ pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
         "replaying the calls since {}; this takes at most 45 s",
         time(since)
     ));
-    let found: Rehearsal = client.with(
+    let found: ReplayReport = client.with(
         Method::POST,
         &["policies", &asked.name, "rehearsal"],
         Some(("since", &ago)),
@@ -81,7 +81,7 @@ pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
 
 /// The time that `--since` names, and how long ago that is for the admin API.
 pub(super) fn period(since: &str) -> Result<(Micros, String), Failure> {
-    let when = When::read(since).map_err(|_| Failure::Argument {
+    let when = TimeInput::read(since).map_err(|_| Failure::Argument {
         name: "--since",
         found: since.to_owned(),
         wanted: "a time such as `7d` or `2026-06-30`",
@@ -90,7 +90,7 @@ pub(super) fn period(since: &str) -> Result<(Micros, String), Failure> {
     Ok((when.begin, format!("{}ms", ago / 1000)))
 }
 
-fn print(found: &Rehearsal) -> Result<(), Failure> {
+fn print(found: &ReplayReport) -> Result<(), Failure> {
     let changed = [
         ("would be denied", &found.denied),
         ("would be allowed", &found.passed),

@@ -15,7 +15,7 @@ use tollbook_policy::check;
 
 use self::cases::{Cases, Expect, TestCase, TestStep};
 use self::coverage::Coverage;
-use super::call::{CallVerdict, PolicyTrial, text_of};
+use super::call::{CallEvaluation, OfflineEvaluator, text_of};
 use super::{api_all, trace};
 use crate::commands::{Exit, Failure, Output, findings, note, out};
 
@@ -38,7 +38,7 @@ pub(in crate::commands) struct PolicyTestArgs {
 
 /// The results of one test file.
 #[derive(Debug, Serialize)]
-struct Tested {
+struct TestFileResult {
     file: String,
     policy: String,
     digest: String,
@@ -59,15 +59,15 @@ struct CaseResult {
 struct StepResult {
     line: u32,
     ok: bool,
-    expected: ExpectedVerdict,
-    got: CallVerdict,
+    expected: ExpectedDecision,
+    got: CallEvaluation,
     /// For a failed step: the conditions and limits that decided, or that were expected to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     why: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
-struct ExpectedVerdict {
+struct ExpectedDecision {
     verdict: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     rule: Option<String>,
@@ -82,7 +82,7 @@ struct ExpectedVerdict {
 struct TestReport {
     passed: usize,
     failed: usize,
-    files: Vec<Tested>,
+    files: Vec<TestFileResult>,
     coverage: Vec<Coverage>,
 }
 
@@ -140,7 +140,7 @@ fn print(test: &PolicyTestArgs, output: Output, report: &TestReport) -> Result<(
 fn run_file(
     path: &Path,
     coverage: &mut BTreeMap<PathBuf, Coverage>,
-) -> Result<Option<Tested>, Failure> {
+) -> Result<Option<TestFileResult>, Failure> {
     let text = text_of(path)?;
     let file = path.display().to_string();
     let tell = |findings: &[Finding]| {
@@ -157,7 +157,7 @@ fn run_file(
         }
     };
     let Some((policy, policy_at)) = policy else {
-        return Ok(Some(Tested {
+        return Ok(Some(TestFileResult {
             file,
             policy: String::new(),
             digest: String::new(),
@@ -182,7 +182,7 @@ fn run_file(
     let covered =
         known.or_insert_with(|| Coverage::new(policy.clone(), &trial.text, &trial.policy));
     let run = |case| run_case(case, &mut trial, covered);
-    Ok(Some(Tested {
+    Ok(Some(TestFileResult {
         file,
         policy,
         digest,
@@ -191,14 +191,14 @@ fn run_file(
 }
 
 /// Opens a policy, or returns why it cannot be used. Errors inside the policy are printed.
-fn open_policy(path: &Path) -> Result<PolicyTrial, String> {
+fn open_policy(path: &Path) -> Result<OfflineEvaluator, String> {
     let shown = path.display();
     let text = text_of(path).map_err(|failure| {
         let why = failure.source().map(ToString::to_string);
         format!("cannot read `{shown}`: {}", why.unwrap_or_default())
     })?;
     match check(&text) {
-        Ok(policy) => Ok(PolicyTrial::new(text, policy)),
+        Ok(policy) => Ok(OfflineEvaluator::new(text, policy)),
         Err(found) => {
             for finding in api_all(&found) {
                 note(findings::render(&shown.to_string(), &text, &finding).trim_end());
@@ -209,7 +209,11 @@ fn open_policy(path: &Path) -> Result<PolicyTrial, String> {
 }
 
 /// Counters start at zero and add up over the steps.
-fn run_case(mut case: TestCase, trial: &mut PolicyTrial, covered: &mut Coverage) -> CaseResult {
+fn run_case(
+    mut case: TestCase,
+    trial: &mut OfflineEvaluator,
+    covered: &mut Coverage,
+) -> CaseResult {
     trial.counters = tollbook_policy::Counters::new();
     let steps = case.steps.drain(..);
     case.played
@@ -228,7 +232,7 @@ impl CaseResult {
     }
 }
 
-fn run_step(step: TestStep, trial: &mut PolicyTrial, covered: &mut Coverage) -> StepResult {
+fn run_step(step: TestStep, trial: &mut OfflineEvaluator, covered: &mut Coverage) -> StepResult {
     let TestStep { call, line, expect } = step;
     let (got, trace) = match &call {
         Err(fault) => (fault.line(), None),
@@ -237,7 +241,7 @@ fn run_step(step: TestStep, trial: &mut PolicyTrial, covered: &mut Coverage) -> 
             let trace = trial.policy.trace(&tool, arguments, &trial.counters);
             covered.count(&trace);
             let shown = trace::ShownTrace::of(&trace, true);
-            (trial.judge(&tool, arguments), Some(shown))
+            (trial.evaluate(&tool, arguments), Some(shown))
         }
     };
     let ok = expect.is_met(&got);
@@ -246,16 +250,16 @@ fn run_step(step: TestStep, trial: &mut PolicyTrial, covered: &mut Coverage) -> 
         .map(|trace| trace.lines_about(expect.rule.as_deref(), &trial.text));
     StepResult {
         why: why.unwrap_or_default(),
-        ..expect.judge(line, got)
+        ..expect.evaluate(line, got)
     }
 }
 
 impl Expect {
-    fn judge(self, line: u32, got: CallVerdict) -> StepResult {
+    fn evaluate(self, line: u32, got: CallEvaluation) -> StepResult {
         StepResult {
             line,
             ok: self.is_met(&got),
-            expected: ExpectedVerdict {
+            expected: ExpectedDecision {
                 verdict: self.verdict,
                 rule: self.rule,
                 reason: self.reason,
@@ -266,7 +270,7 @@ impl Expect {
         }
     }
 
-    fn is_met(&self, got: &CallVerdict) -> bool {
+    fn is_met(&self, got: &CallEvaluation) -> bool {
         let agrees =
             |wanted: &Option<String>, got: &Option<String>| wanted.is_none() || wanted == got;
         self.verdict == got.verdict

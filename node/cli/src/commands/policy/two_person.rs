@@ -3,18 +3,16 @@
 use clap::Args;
 use http::Method;
 
-use tollbook_control::admin::api::{
-    PendingChange, SecondPerson, SecondPersonNew, SecondPersonSetting,
-};
+use tollbook_control::admin::api::{PendingChange, TwoPersonMode, TwoPersonNew, TwoPersonSetting};
 
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Args, Debug)]
-pub(in crate::commands) struct SetSecondPerson {
+pub(in crate::commands) struct SetTwoPerson {
     /// New setting; `always` covers all policy changes, `loosens` all but those that only make a
     /// policy stricter, and `everything` every change that can give access or destroy evidence
-    #[arg(value_parser = one_of(SecondPerson::ALL, SecondPerson::name))]
-    setting: Option<SecondPerson>,
+    #[arg(value_parser = one_of(TwoPersonMode::ALL, TwoPersonMode::name))]
+    setting: Option<TwoPersonMode>,
     /// Change the setting without approval, using a node's `admin.token`; this is recorded and
     /// raises an alert
     #[arg(long, value_name = "REASON", requires = "setting")]
@@ -24,19 +22,19 @@ pub(in crate::commands) struct SetSecondPerson {
 }
 
 pub(in crate::commands) fn run(
-    SetSecondPerson {
+    SetTwoPerson {
         setting,
         break_glass,
         node,
-    }: SetSecondPerson,
+    }: SetTwoPerson,
     output: Output,
 ) -> Result<Exit, Failure> {
     let (client, path) = (node.client()?, ["second-person"]);
-    let now: SecondPersonSetting = match setting {
+    let now: TwoPersonSetting = match setting {
         Some(setting) => client.send(
             Method::PUT,
             &path,
-            &SecondPersonNew {
+            &TwoPersonNew {
                 setting,
                 break_glass,
             },

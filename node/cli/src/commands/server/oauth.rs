@@ -12,7 +12,7 @@ use tollbook_upstream::Target;
 
 use super::ServerNameArgs;
 use crate::browser::{self, Callback};
-use crate::commands::credential::{tell_not_revoked, value};
+use crate::commands::credential::{value, warn_not_revoked};
 use crate::commands::run::{failure, runtime};
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
@@ -186,7 +186,7 @@ pub(super) fn disconnect(
     output: Output,
 ) -> Result<(), Failure> {
     let ended: Disconnected = node.client()?.delete(&["servers", &name, "oauth"])?;
-    tell_not_revoked(&ended.not_revoked);
+    warn_not_revoked(&ended.not_revoked);
     out::object(
         output,
         &ended,

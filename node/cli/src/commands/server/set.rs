@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use http::Method;
 
-use tollbook_control::admin::api::{self, HeaderReference, OnChange, Program, ServerNew};
+use tollbook_control::admin::api::{self, HeaderReference, OnChange, ServerNew, StdioOptions};
 
 use super::Transport;
 use super::{Failure, NodeArgs, Output, header, one_of, read_ca, show, warn};
@@ -107,22 +107,22 @@ fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> S
         server.pass_headers.clear();
         server.transport = api::Transport::default();
     } else if set.url.is_some() {
-        server.program = None;
+        server.stdio = None;
     }
     let without = |part| set.without.contains(&part);
-    let says_program = !(set.command.is_empty()
+    let says_stdio = !(set.command.is_empty()
         && set.environment.is_empty()
         && set.writes.is_empty()
         && !without(ServerListSetting::Env)
         && !without(ServerListSetting::Write));
-    let former = server.program.take();
-    let program = (says_program || former.is_some()).then(|| {
-        let Program {
+    let former = server.stdio.take();
+    let stdio = (says_stdio || former.is_some()).then(|| {
+        let StdioOptions {
             command,
             environment,
             writes,
         } = former.unwrap_or_default();
-        Program {
+        StdioOptions {
             command: instead(set.command, command, false),
             environment: instead(
                 set.environment,
@@ -142,7 +142,7 @@ fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> S
             .client_certificate
             .or_else(|| without(ServerListSetting::ClientCertificate).then(String::new)),
         on_change: set.on_change,
-        program,
+        stdio,
         headers: instead(
             set.headers,
             server.headers,

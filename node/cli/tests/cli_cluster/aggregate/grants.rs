@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{ALL, listed, office, runs};
-use crate::tools::office::{Office, assert_has, tool};
+use crate::tools::fixture::{ClusterFixture, assert_has, tool};
 
 #[test]
 fn servers_are_added_and_removed_without_a_new_token() {
@@ -68,7 +68,7 @@ fn bad_input_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_grant_has_at_most_256_servers() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let names = Vec::from_iter((0..257).map(|number| format!("s{number}")));
     let servers = names
         .iter()

@@ -9,12 +9,14 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::{ALL, SEARCH, listed, office, runs};
-use crate::tools::office::{Office, assert_has, content, events, message_in, result, tool};
+use crate::tools::fixture::{
+    ClusterFixture, assert_has, content, events, message_in, result, tool,
+};
 use crate::web;
 
 /// Adds a server with resources. `respond` gets each request after the handshake.
 fn add_server(
-    office: &Office,
+    office: &ClusterFixture,
     name: &str,
     respond: impl Fn(&Value) -> Value + Send + Sync + 'static,
 ) {
@@ -35,7 +37,7 @@ fn add_server(
 
 #[test]
 fn of_fifty_servers_ten_broken_ones_neither_delay_nor_remove_the_others() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.apply("open", &json!({}));
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut flags = String::new();

@@ -13,14 +13,14 @@ use tollbook_mcp::names::shown_name;
 use tollbook_state::default_prefix;
 
 use super::{ALL, SEARCH};
-use crate::tools::office::{Office, message_in};
+use crate::tools::fixture::{ClusterFixture, message_in};
 
 fn lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| line.parse().unwrap()).collect()
 }
 
 /// Adds the servers, and returns the flags that name them.
-fn add_published(office: &Office) -> String {
+fn add_published(office: &ClusterFixture) -> String {
     let lists = std::env::var_os("TOLLBOOK_TOOL_LISTS").expect("the lists' folder is named");
     let files = std::fs::read_dir(Path::new(&lists).join("published")).unwrap();
     let mut flags = Vec::new();
@@ -69,7 +69,7 @@ fn bm25(tools: &BTreeMap<&str, Vec<String>>, query: &str) -> Vec<String> {
 #[test]
 #[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn search_finds_the_right_tool_more_often_than_bm25_in_a_fraction_of_the_bytes() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.apply("open", &json!({}));
     let agent = office.granted(&format!("ann --policy open {}", add_published(&office)));
     let (whole, agent) = (message_in(&agent.to(ALL).list()), agent.to(SEARCH));

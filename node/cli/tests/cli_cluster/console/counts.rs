@@ -4,10 +4,10 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::tools::office::{Office, eventually, tool};
+use crate::tools::fixture::{ClusterFixture, eventually, tool};
 use crate::web;
 
-fn get(office: &Office, route: &str) -> Value {
+fn get(office: &ClusterFixture, route: &str) -> Value {
     serde_json::from_str(
         &office
             .api(0, &office.token(), &format!("GET {route}"), "")
@@ -16,8 +16,8 @@ fn get(office: &Office, route: &str) -> Value {
     .unwrap()
 }
 
-fn busy() -> Office {
-    let office = Office::of(1, "");
+fn busy() -> ClusterFixture {
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
     let agent = office.agent("s", &json!({"b": {"deny": "No."}}));
     for tool in ["a", "b", "a", "a", "b"] {
@@ -27,7 +27,7 @@ fn busy() -> Office {
 }
 
 #[test]
-fn counts_are_made_again_if_their_file_is_damaged_and_make_no_record() {
+fn counts_are_rebuilt_from_a_damaged_file_and_reading_them_is_not_recorded() {
     let mut office = busy();
     for _ in 0..2 {
         let counts = eventually(|| {
@@ -76,8 +76,8 @@ fn pages_have_each_record_once_and_the_newest_first() {
 }
 
 #[test]
-fn only_the_books_own_files_are_served() {
-    let office = Office::of(1, "");
+fn only_audit_log_files_are_served() {
+    let office = ClusterFixture::of(1, "");
     let status = |path: &str, range: &str| {
         let headers = format!(
             "Authorization: Bearer {}\r\nRange: bytes={range}\r\n",

@@ -9,7 +9,7 @@ use tollbook_audit::hex;
 use tollbook_gate::token::{Token, TokenClass};
 
 use super::openapi::operations;
-use crate::tools::office::{Office, assert_has, tool};
+use crate::tools::fixture::{ClusterFixture, assert_has, tool};
 use crate::web;
 
 /// These requests need two-person approval.
@@ -76,15 +76,15 @@ fn every_route_that_is_no_get_is_classified() {
 }
 
 /// The flags of the administrator `root` and the approvers `bob` and `cat`, and `root`'s token.
-fn make_strict(office: &Office) -> ([String; 3], String) {
-    let (token, root) = office.person("root", "administrator");
-    let [bob, cat] = ["bob", "cat"].map(|name| office.person(name, "approver").1);
+fn make_strict(office: &ClusterFixture) -> ([String; 3], String) {
+    let (token, root) = office.user("root", "administrator");
+    let [bob, cat] = ["bob", "cat"].map(|name| office.user(name, "approver").1);
     office.run("two-person everything", 0);
     ([root, bob, cat], token)
 }
 
 /// Runs a command that must require approval. Returns its output and the request's ID.
-fn submit(office: &Office, line: &str) -> (String, String) {
+fn submit(office: &ClusterFixture, line: &str) -> (String, String) {
     let said = office.run(line, 75);
     let id = Regex::new(r"approval approve (\w+)")
         .unwrap()
@@ -102,8 +102,8 @@ fn admin_token_changes_nothing_through_any_route() {
     try_every_route(|office, _| office.token());
 }
 
-fn try_every_route(choose_token: fn(&Office, String) -> String) {
-    let office = Office::of(2, "");
+fn try_every_route(choose_token: fn(&ClusterFixture, String) -> String) {
+    let office = ClusterFixture::of(2, "");
     let server = office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     agent.call("a", &json!({"x": 1}));
@@ -114,7 +114,7 @@ fn try_every_route(choose_token: fn(&Office, String) -> String) {
     office.run(&format!("policy apply s {} --shadow", open.display()), 0);
     office.server("other", &[json!([])]);
     office.run("credential set c --from env:VALUE", 0);
-    office.person("gone", "reader");
+    office.user("gone", "reader");
     office.run("user remove gone", 0);
     let url = web::serve(|_| web::response(200, "", ""));
     office.run(
@@ -163,7 +163,7 @@ fn try_every_route(choose_token: fn(&Office, String) -> String) {
 
 #[test]
 fn the_approver_sees_the_plan_and_the_token_works_only_after_approval() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("x", "")])]);
     office.apply("open", &json!({}));
     let ([root, bob, _], _) = make_strict(&office);
@@ -185,8 +185,8 @@ fn the_approver_sees_the_plan_and_the_token_works_only_after_approval() {
 }
 
 #[test]
-fn admin_token_and_its_holders_own_role_are_one_person() {
-    let office = Office::of(1, "");
+fn a_request_made_with_admin_token_needs_two_approvers() {
+    let office = ClusterFixture::of(1, "");
     let ([root, bob, _], _) = make_strict(&office);
     let (_, id) = submit(&office, "role add eve --role approver");
     assert!(
@@ -202,7 +202,7 @@ fn admin_token_and_its_holders_own_role_are_one_person() {
 
 #[test]
 fn users_get_their_own_tokens_and_no_other() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let ([root, bob, _], _) = make_strict(&office);
     assert_has(
         &office.run(&format!("role rotate bob {root}"), 6),
@@ -228,7 +228,7 @@ fn users_get_their_own_tokens_and_no_other() {
 
 #[test]
 fn the_recovery_key_is_shown_once_for_each_approval() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.run("credential set c --from env:VALUE", 0);
     let ([root, bob, _], token) = make_strict(&office);
     let (_, id) = submit(&office, &format!("seal recovery-key {root}"));
@@ -239,7 +239,7 @@ fn the_recovery_key_is_shown_once_for_each_approval() {
 
 #[test]
 fn break_glass_needs_admin_token_and_is_recorded() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let ([root, ..], _) = make_strict(&office);
     office.run(&format!("two-person never --break-glass=outage {root}"), 5);
     office.run("two-person never --break-glass=outage", 0);
@@ -253,7 +253,7 @@ fn break_glass_needs_admin_token_and_is_recorded() {
 
 #[test]
 fn a_server_that_the_approver_would_see_only_in_part_is_refused() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let ([root, ..], _) = make_strict(&office);
     let url = "http://127.0.0.1:9/elsewhere/mcp?token=9/elsewhere/mcp";
     let said = office.run(&format!("server add s --url {url} {root}"), 2);
@@ -262,8 +262,8 @@ fn a_server_that_the_approver_would_see_only_in_part_is_refused() {
 
 #[test]
 fn a_session_does_not_pass_to_the_next_user_with_its_tokens_hash() {
-    let office = Office::of(1, "");
-    let (token, _) = office.person("ann", "administrator");
+    let office = ClusterFixture::of(1, "");
+    let (token, _) = office.user("ann", "administrator");
     let base = office.nodes[0].address("admin");
     let origin = format!("Origin: {base}\r\nContent-Type: application/json\r\n");
     let body = json!({ "token": token }).to_string();

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tollbook_policy::Schema;
 use tollbook_policy::json::{ProfileLimits, parse};
 
-use crate::tools::office::{Office, always_asks, assert_has, request_in, tool};
+use crate::tools::fixture::{ClusterFixture, always_asks, assert_has, request_in, tool};
 use crate::web;
 
 const DESCRIPTION: &str = include_str!("../../../../control/openapi.json");
@@ -90,7 +90,7 @@ pub(crate) fn assert_fits(schema: &Value, text: &str) {
 
 /// Creates the objects that `REQUESTS` needs. Returns an administrator's token and the requests
 /// with their placeholders filled in.
-fn prepare(office: &Office) -> (String, String) {
+fn prepare(office: &ClusterFixture) -> (String, String) {
     office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
     let limit = json!({"counter": "c", "scope": "grant", "window": "day", "max": 9});
     let limited = json!({"limits": [limit]});
@@ -98,7 +98,7 @@ fn prepare(office: &Office) -> (String, String) {
     agent.call("b", &json!({}));
     request_in(&agent.call("a", &json!({"x": 1})));
     let ((token, _), asked) = (
-        office.person("bob", "administrator"),
+        office.user("bob", "administrator"),
         &office.json("approval list")[0],
     );
     let day = asked["asked"].as_str().unwrap().get(..10);
@@ -119,8 +119,8 @@ fn prepare(office: &Office) -> (String, String) {
 }
 
 #[test]
-fn real_answers_are_as_described() {
-    let office = Office::of(3, "");
+fn real_responses_match_the_openapi_description() {
+    let office = ClusterFixture::of(3, "");
     let (token, requests) = prepare(&office);
     let (base, all, mut tried) = (
         office.nodes[0].address("admin"),

@@ -3,23 +3,23 @@
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::tools::office::{Office, assert_has, tool};
+use crate::tools::fixture::{ClusterFixture, assert_has, tool};
 use crate::web;
 
 fn up_to(amount: u32) -> Value {
     json!({"require": [{"conditions": [{"path": "args.amount", "op": "lte", "value": amount}]}]})
 }
 
-fn require_approval(office: &Office) {
+fn require_approval(office: &ClusterFixture) {
     for name in ["bob", "cat"] {
-        office.person(name, "approver");
+        office.user(name, "approver");
     }
     office.run("two-person everything", 0);
 }
 
 /// Submits a change, and checks that its request has these texts both as a table and as JSON.
 #[track_caller]
-fn review(office: &Office, command: &str, wanted: &[&str]) -> String {
+fn review(office: &ClusterFixture, command: &str, wanted: &[&str]) -> String {
     let said = office.run(command, 75);
     let found = Regex::new(r"approval approve (\w+)")
         .unwrap()
@@ -36,7 +36,7 @@ fn review(office: &Office, command: &str, wanted: &[&str]) -> String {
 
 #[test]
 fn a_plan_has_each_whole_policy_once_as_it_will_be() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([])]);
     office.apply("old", &json!({"*": up_to(7_000_001)}));
     require_approval(&office);
@@ -73,7 +73,7 @@ fn a_plan_has_each_whole_policy_once_as_it_will_be() {
 
 #[test]
 fn a_plan_that_is_too_large_to_show_is_not_applied() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     // Each of these characters is shown as an escape, which takes 7 bytes in JSON.
     let condition = json!({"path": "args.a", "op": "eq", "value": "\u{7f}".repeat(900_000)});
     let policy =
@@ -87,8 +87,8 @@ fn a_plan_that_is_too_large_to_show_is_not_applied() {
 
 #[test]
 fn the_removal_of_a_hold_shows_its_terms() {
-    let office = Office::of(1, "");
-    office.person("pat", "reader");
+    let office = ClusterFixture::of(1, "");
+    office.user("pat", "reader");
     office.run("audit hold add h --user pat --reason inquiry", 0);
     require_approval(&office);
     review(&office, "audit hold remove h", &["reason: inquiry", "pat"]);
@@ -96,7 +96,7 @@ fn the_removal_of_a_hold_shows_its_terms() {
 
 #[test]
 fn a_rollback_and_a_shadow_show_their_rules() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.apply("p", &json!({"pay": up_to(7_000_001)}));
     office.apply("p", &json!({"*": up_to(7_000_002)}));
     let payees = Vec::from_iter((0..8000).map(|number| format!("payee-{number}")));
@@ -114,7 +114,7 @@ fn a_rollback_and_a_shadow_show_their_rules() {
 
 #[test]
 fn a_change_of_a_grant_shows_its_owner_and_the_rules_that_it_gets() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     for (name, amount) in [("s", 7_000_001), ("t", 7_000_002), ("u", 7_000_003)] {
         office.server(name, &[json!([])]);
         office.apply(name, &json!({"pay": up_to(amount)}));
@@ -146,7 +146,7 @@ fn a_change_of_a_grant_shows_its_owner_and_the_rules_that_it_gets() {
 
 #[test]
 fn sso_rules_are_shown_in_their_order_with_their_policies() {
-    let office = Office::of(1, "\n[sso]\nlisten = \"127.0.0.1:0\"\n");
+    let office = ClusterFixture::of(1, "\n[sso]\nlisten = \"127.0.0.1:0\"\n");
     office.server("s", &[json!([])]);
     office.apply("p", &json!({"pay": up_to(7_000_001)}));
     let rules = (0..11).map(|at| json!({"server": "s", "policy": "p", "owners": [at.to_string()]}));
@@ -163,7 +163,7 @@ fn sso_rules_are_shown_in_their_order_with_their_policies() {
 
 #[test]
 fn other_changes_show_what_they_affect_and_no_secret() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let secret = office.file("secret", &"canary-91b2");
     let set_credential = format!("credential set c --from file:{secret}");
     office.run(&set_credential, 0);

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::openapi::assert_fits;
-use crate::tools::office::{Office, assert_has, tool};
-use crate::watched::hits;
+use crate::captured_node::hits;
+use crate::tools::fixture::{ClusterFixture, assert_has, tool};
 use crate::web::{self, Message};
 
 /// A browser that has followed a link.
@@ -68,8 +68,8 @@ impl Tab {
 
 #[test]
 fn a_session_has_the_role_of_its_token_and_ends_with_it() {
-    let office = Office::of(1, "");
-    let (_, bob) = office.person("bob", "reader");
+    let office = ClusterFixture::of(1, "");
+    let (_, bob) = office.user("bob", "reader");
     let [mut first, mut second] =
         [(); 2].map(|()| Tab::of(&office.json(&format!("console --print {bob}"))["link"]));
     first.sign_in();
@@ -80,7 +80,7 @@ fn a_session_has_the_role_of_its_token_and_ends_with_it() {
     first.ask("DELETE session", "");
     assert_has(&first.ask("GET me", "").body, "session has ended");
     office.run("admin remove bob", 0);
-    office.person("bob", "administrator");
+    office.user("bob", "administrator");
     assert_has(&second.ask("GET me", "").body, "role was removed");
     office.server("s", &[json!([])]);
     assert_has(
@@ -92,7 +92,7 @@ fn a_session_has_the_role_of_its_token_and_ends_with_it() {
 
 #[test]
 fn the_console_opens_without_a_quorum() {
-    let mut office = Office::of(2, "");
+    let mut office = ClusterFixture::of(2, "");
     office.nodes[1].kill();
     let mut tab = Tab::of(&office.json("console --print")["link"]);
     tab.sign_in();
@@ -101,7 +101,7 @@ fn the_console_opens_without_a_quorum() {
 
 #[test]
 fn a_link_gives_one_grant_its_token_and_key_and_nothing_else() {
-    let mut office = Office::of(1, "\n[people]\nlisten = \"127.0.0.1:0\"\n");
+    let mut office = ClusterFixture::of(1, "\n[people]\nlisten = \"127.0.0.1:0\"\n");
     let server = office.server("s --header X-Key:own:key", &[json!([tool("a", "")])]);
     let mut agent = office.agent("s", &json!({"a": {}}));
     let made = office.json("grant create g --server s --policy s --owner ann --collect");

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::tools::office::{Agent, Office, assert_has, eventually, tool};
+use crate::tools::fixture::{Agent, ClusterFixture, assert_has, eventually, tool};
 
 const CLIENTS: usize = 16;
 
@@ -17,7 +17,7 @@ fn size() -> usize {
 }
 
 /// Writes a configuration whose names all begin with `prefix`.
-fn large_file(office: &Office, prefix: &str) -> String {
+fn large_file(office: &ClusterFixture, prefix: &str) -> String {
     let (url, mut all) = (&office.json("server show s")["url"], json!({}));
     for number in 0..size() * 50 {
         let name = format!("{prefix}{}", number % size());
@@ -29,8 +29,8 @@ fn large_file(office: &Office, prefix: &str) -> String {
     office.file("large.json", &all)
 }
 
-fn cluster() -> (Office, Agent) {
-    let office = Office::of(3, "");
+fn cluster() -> (ClusterFixture, Agent) {
+    let office = ClusterFixture::of(3, "");
     office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     (office, agent)

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 
 use super::{OPEN, stdout};
-use crate::tools::office::{Office, assert_has};
+use crate::tools::fixture::{ClusterFixture, assert_has};
 
 const SERVER: &str = "servers:\n  s:\n    url: http://127.0.0.1:9/mcp\n";
 
@@ -51,7 +51,7 @@ const MISTAKES: [(&str, u32, &str); 17] = [
 
 #[test]
 fn each_mistake_is_refused_with_its_file_and_line_and_changes_nothing() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let before = office.records("admin");
     for (rest, line, part) in MISTAKES {
         let file = office.file("c.yaml", &format!("{SERVER}{rest}\n"));
@@ -65,7 +65,7 @@ fn each_mistake_is_refused_with_its_file_and_line_and_changes_nothing() {
 
 #[test]
 fn an_alias_bomb_and_a_file_over_the_limit_are_refused() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let mut bomb = "sso:\n  a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned();
     for level in 1..12 {
         let aliases = vec![format!("*a{}", level - 1); 9].join(", ");
@@ -82,7 +82,7 @@ fn an_alias_bomb_and_a_file_over_the_limit_are_refused() {
 
 #[test]
 fn files_from_windows_mean_the_same() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let folder = office.home.path().join("config");
     fs::create_dir_all(folder.join("policies")).unwrap();
     let main = format!("{SERVER}policies:\n  p:\n    file: policies\\p.json\n");
@@ -110,7 +110,7 @@ fn files_from_windows_mean_the_same() {
 
 #[test]
 fn the_limit_on_expanded_values_holds_for_all_files_together() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let folder = office.home.path().join("config");
     fs::create_dir(&folder).unwrap();
     for (anchor, aliases) in [
@@ -139,7 +139,7 @@ fn denying(op: &str, value: &str) -> String {
 
 #[test]
 fn a_value_that_means_something_else_gets_a_warning() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let grant = |field| format!("grants:\n  g:\n    server: s\n    {field}");
     for (rest, part) in [
         (denying("in", "[main, 2]"), "`2` is read as the number 2,"),
@@ -186,7 +186,7 @@ fn a_value_that_means_something_else_gets_a_warning() {
 
 #[test]
 fn anchors_empty_sections_and_ordinary_numbers_get_no_warning() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let anchors = "x-bot: &bot {server: s}\ngrants:\n  g: {<<: *bot, owner: 12e999}";
     for (rest, part) in [
         (anchors.to_owned(), "+ grant g"),

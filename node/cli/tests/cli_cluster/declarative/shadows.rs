@@ -3,12 +3,12 @@
 use regex::Regex;
 use serde_json::json;
 
-use crate::tools::office::{Office, assert_has, tool};
+use crate::tools::fixture::{ClusterFixture, assert_has, tool};
 
 const OPEN: &str = "{p: {document: {version: '1', default: allow}}}";
 const CLOSED: &str = "{p: {document: {version: '1'}}}";
 
-fn file(office: &Office, policies: &str, shadows: &str) -> String {
+fn file(office: &ClusterFixture, policies: &str, shadows: &str) -> String {
     office.file(
         "c.yaml",
         &format!("policies: {policies}\nshadows: {shadows}\n"),
@@ -16,7 +16,7 @@ fn file(office: &Office, policies: &str, shadows: &str) -> String {
 }
 
 /// Applies the files, checks that nothing is left to do, and returns whether `p` has a shadow.
-fn apply(office: &Office, words: &str) -> bool {
+fn apply(office: &ClusterFixture, words: &str) -> bool {
     office.run(&format!("apply {words}"), 0);
     office.run(&format!("plan {words}"), 0);
     office.json("export")["shadows"]["p"].is_object()
@@ -24,7 +24,7 @@ fn apply(office: &Office, words: &str) -> bool {
 
 #[test]
 fn an_applied_shadow_is_evaluated_but_not_enforced() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", "")])]);
     assert!(apply(&office, &file(&office, OPEN, CLOSED)));
     let agent = office.granted("g --server s --policy p");
@@ -42,7 +42,7 @@ fn an_applied_shadow_is_evaluated_but_not_enforced() {
 
 #[test]
 fn only_files_with_a_shadows_section_prune_shadows() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     apply(&office, &file(&office, OPEN, CLOSED));
     let silent = office.file("c.yaml", &format!("policies: {OPEN}"));
     assert!(apply(&office, &(silent + " --prune")));
@@ -53,7 +53,7 @@ fn only_files_with_a_shadows_section_prune_shadows() {
 
 #[test]
 fn one_apply_promotes_a_shadow_or_removes_it_with_its_policy() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let other = OPEN.replace("{p:", "{q:");
     for (policies, shadows, stays) in [
         (CLOSED, "{}", false),
@@ -70,7 +70,7 @@ fn one_apply_promotes_a_shadow_or_removes_it_with_its_policy() {
 
 #[test]
 fn a_reviewed_plan_does_not_prune_a_later_shadow() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let path = file(&office, OPEN, "{}");
     apply(&office, &path);
     let plan = office.json(&format!("plan {path} --prune"));
@@ -85,7 +85,7 @@ fn a_reviewed_plan_does_not_prune_a_later_shadow() {
 
 #[test]
 fn an_error_in_a_shadow_names_its_own_file_and_line() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.file("good.json", &json!({"version": "1"}));
     office.file("bad.json", &"{\"version\": \"1\",\n\"tols\": {}}");
     for (shadows, wanted) in [

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{Receiver, store, wait_until_exported};
-use crate::tools::office::{Office, always_asks, assert_has, eventually, tool};
+use crate::tools::fixture::{ClusterFixture, always_asks, assert_has, eventually, tool};
 use crate::web::{self, Message};
 
 /// Splunk's HTTP Event Collector, with indexer acknowledgment.
@@ -42,8 +42,8 @@ impl Collector {
 fn export_to(
     collector: Collector,
     balance: impl Fn(&Message) -> &'static str + Send + Sync + 'static,
-) -> (Office, Arc<Mutex<Collector>>) {
-    let (office, collector) = (Office::of(1, ""), Arc::new(Mutex::new(collector)));
+) -> (ClusterFixture, Arc<Mutex<Collector>>) {
+    let (office, collector) = (ClusterFixture::of(1, ""), Arc::new(Mutex::new(collector)));
     let own = Arc::clone(&collector);
     let url = web::serve(move |it| web::response(200, balance(it), &own.lock().respond(it)));
     store(&office, "hec", "token");
@@ -107,7 +107,7 @@ fn spans_that_a_collector_rejects_count_as_dropped() {
     let response = Arc::<Mutex<Value>>::default();
     let own = Arc::clone(&response);
     let url = web::serve(move |_| web::response(200, "", &own.lock().to_string()));
-    let office = Office::of(1, &format!("[traces]\nendpoint = \"{url}\"\n"));
+    let office = ClusterFixture::of(1, &format!("[traces]\nendpoint = \"{url}\"\n"));
     office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     for (partial, sent, dropped) in [
@@ -128,7 +128,7 @@ fn spans_that_a_collector_rejects_count_as_dropped() {
 
 #[test]
 fn a_webhook_that_is_gone_is_paused_until_its_credential_is_stored_again() {
-    let (office, hook) = (Office::of(1, ""), Receiver::new(410, 28_000));
+    let (office, hook) = (ClusterFixture::of(1, ""), Receiver::new(410, 28_000));
     store(&office, "url", &hook.url);
     office.run("destination add chat --type slack --credential url", 0);
     office.server("s", &[json!([tool("a", "")])]);
@@ -146,7 +146,7 @@ fn a_webhook_that_is_gone_is_paused_until_its_credential_is_stored_again() {
 
 #[test]
 fn every_histogram_has_a_bucket_for_infinity() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([])]);
     let page = office.metrics();
     assert_has(&page, r#"tollbook_log_sync_seconds_bucket{le="+Inf"}"#);
@@ -156,7 +156,7 @@ fn every_histogram_has_a_bucket_for_infinity() {
 
 #[test]
 fn counters_have_help_texts_in_both_formats() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let (url, token) = (office.nodes[0].address("admin"), office.token());
     for (accept, suffix) in [
         ("*/*", ""),

@@ -28,7 +28,7 @@ pub(super) fn encoded(object: &Value) -> String {
 
 #[derive(Clone)]
 pub(super) struct Browser {
-    person: String,
+    user: String,
     /// The nodes' SSO listeners. Requests to the first are spread over all of them, round-robin.
     nodes: Vec<String>,
     requests: usize,
@@ -36,9 +36,9 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    pub(super) fn new(person: &str, nodes: &[String]) -> Self {
+    pub(super) fn new(user: &str, nodes: &[String]) -> Self {
         Self {
-            person: person.to_owned(),
+            user: user.to_owned(),
             nodes: nodes.to_vec(),
             requests: 0,
             cookies: BTreeMap::new(),
@@ -58,7 +58,7 @@ impl Browser {
             .collect();
         let headers = format!(
             "X-Person: {}\r\nCookie: {}\r\n",
-            self.person,
+            self.user,
             cookies.join("; ")
         );
         let response = web::send(method, &url, &headers, body);

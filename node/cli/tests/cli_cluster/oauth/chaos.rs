@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::company::Company;
+use super::fixture::SsoFixture;
 use super::issuer::word;
 use super::servers::connected;
 use crate::web::{self, Message, RESULT};
@@ -22,22 +22,22 @@ fn sized<T>(short: T, full: T) -> T {
 }
 
 #[test]
-fn a_closed_account_is_out_after_one_access_token_and_one_check_and_nobody_else_is() {
+fn only_a_closed_account_loses_access_within_one_token_lifetime_and_check() {
     // The defaults are 1 h and 5 min.
-    let company = Company::start(3, "access_max = \"3s\"\naccount_check = \"250ms\"");
+    let fixture = SsoFixture::start(3, "access_max = \"3s\"\naccount_check = \"250ms\"");
     let all: Vec<_> = (0..30)
-        .map(|number| company.sign_in(&format!("p{number}"), "shop"))
+        .map(|number| fixture.sign_in(&format!("p{number}"), "shop"))
         .collect();
-    let (company, end) = (&company, Instant::now() + Duration::from_secs(sized(8, 20)));
+    let (fixture, end) = (&fixture, Instant::now() + Duration::from_secs(sized(8, 20)));
     scope(|scope| {
-        let people = all.into_iter().map(|mut tokens| {
+        let users = all.into_iter().map(|mut tokens| {
             scope.spawn(move || {
                 let mut last_admitted = None;
                 while Instant::now() < end && tokens["error"].is_null() {
                     let began = Instant::now();
-                    match company.call("shop", &tokens).status() {
+                    match fixture.call("shop", &tokens).status() {
                         200 => last_admitted = Some(began),
-                        401 => tokens = company.refresh(&tokens),
+                        401 => tokens = fixture.refresh(&tokens),
                         status => panic!("a call got {status}"),
                     }
                     sleep(Duration::from_millis(sized(400, 20)));
@@ -45,11 +45,11 @@ fn a_closed_account_is_out_after_one_access_token_and_one_check_and_nobody_else_
                 (last_admitted, tokens["error"].clone())
             })
         });
-        let people: Vec<_> = people.collect();
+        let users: Vec<_> = users.collect();
         sleep(Duration::from_secs(2));
-        company.provider.books().closed.insert("p0".to_owned());
+        fixture.provider.state().closed.insert("p0".to_owned());
         let closed = Instant::now();
-        let ends: Vec<_> = people.into_iter().map(|one| one.join().unwrap()).collect();
+        let ends: Vec<_> = users.into_iter().map(|one| one.join().unwrap()).collect();
         let late = ends[0].0.map_or(Duration::ZERO, |last| last - closed);
         println!("the closed account's last call came {late:?} later; the bound is 3.25 s");
         assert!(
@@ -65,12 +65,12 @@ fn a_closed_account_is_out_after_one_access_token_and_one_check_and_nobody_else_
 
 #[test]
 fn under_load_a_token_is_renewed_once_in_its_life_and_no_call_fails() {
-    let company = Company::start(3, "");
+    let fixture = SsoFixture::start(3, "");
     let (clients, life, seconds) = sized((6, 3, 4), (64, 10, 60));
     for (name, ends) in [("keeping", false), ("ending", true)] {
         let began = Instant::now();
         let (issuer, grant) = connected(
-            &company,
+            &fixture,
             name,
             json!({ "life": life, "ends_access_tokens": ends }),
         );
@@ -79,7 +79,7 @@ fn under_load_a_token_is_renewed_once_in_its_life_and_no_call_fails() {
             Instant::now() + Duration::from_secs(seconds),
         );
         let calls: usize = scope(|scope| {
-            let endpoints = (0..clients).map(|client| company.endpoint(client % 3, &grant));
+            let endpoints = (0..clients).map(|client| fixture.endpoint(client % 3, &grant));
             let clients = endpoints.map(|endpoint| {
                 scope.spawn(move || {
                     let mut calls = 0;
@@ -106,13 +106,13 @@ fn under_load_a_token_is_renewed_once_in_its_life_and_no_call_fails() {
             (1..=most).contains(&(renewals as u128)),
             "{renewals} of {most}"
         );
-        assert_eq!(issuer.books().ran.len(), calls);
+        assert_eq!(issuer.state().ran.len(), calls);
     }
 }
 
 /// How far a token refresh has progressed when its node dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Death {
+enum CrashPoint {
     /// The node holds the lease, and its request is lost before it reaches the issuer.
     Unsent,
     /// The issuer has consumed the refresh token, and its response is lost.
@@ -122,11 +122,15 @@ enum Death {
 
 #[test]
 fn a_node_that_dies_while_it_renews_loses_only_an_answer_that_it_had_not_committed() {
-    let mut company = Company::start(3, "");
+    let mut fixture = SsoFixture::start(3, "");
     let mut checks = Vec::new();
     for round in 0..sized(1, 50) {
-        for death in [Death::Unsent, Death::Unanswered, Death::Committed] {
-            checks.push(kill(&mut company, &format!("{death:?}-{round}"), death));
+        for death in [
+            CrashPoint::Unsent,
+            CrashPoint::Unanswered,
+            CrashPoint::Committed,
+        ] {
+            checks.push(kill(&mut fixture, &format!("{death:?}-{round}"), death));
         }
         println!("{} nodes killed", checks.len());
     }
@@ -136,17 +140,17 @@ fn a_node_that_dies_while_it_renews_loses_only_an_answer_that_it_had_not_committ
 }
 
 /// Kills the third node during a refresh. Returns a thread that checks how the first continues.
-fn kill(company: &mut Company, name: &str, death: Death) -> JoinHandle<()> {
-    let (issuer, grant) = connected(company, name, json!({ "life": 1 }));
+fn kill(fixture: &mut SsoFixture, name: &str, death: CrashPoint) -> JoinHandle<()> {
+    let (issuer, grant) = connected(fixture, name, json!({ "life": 1 }));
     let ((arrive, arrived), times) = (sync_channel(1), Arc::new(Mutex::new(Vec::new())));
     let noted = Arc::clone(&times);
-    issuer.books().habits = json!({});
-    issuer.books().front = Some(Arc::new(move |_, own| {
+    issuer.state().habits = json!({});
+    issuer.state().front = Some(Arc::new(move |_, own| {
         noted.lock().push(Instant::now());
-        if noted.lock().len() > 1 || death == Death::Committed {
+        if noted.lock().len() > 1 || death == CrashPoint::Committed {
             return own();
         }
-        if death == Death::Unanswered {
+        if death == CrashPoint::Unanswered {
             own();
         }
         arrive.send(()).unwrap();
@@ -154,29 +158,31 @@ fn kill(company: &mut Company, name: &str, death: Death) -> JoinHandle<()> {
         String::new()
     }));
     sleep(Duration::from_secs(1));
-    let call = web::begin_call(&company.endpoint(2, &grant), word(&grant["token"]));
+    let call = web::begin_call(&fixture.endpoint(2, &grant), word(&grant["token"]));
     match death {
-        Death::Committed => assert_eq!(Message::read(&call).unwrap().body, RESULT),
-        Death::Unanswered | Death::Unsent => arrived.recv_timeout(Duration::from_secs(30)).unwrap(),
+        CrashPoint::Committed => assert_eq!(Message::read(&call).unwrap().body, RESULT),
+        CrashPoint::Unanswered | CrashPoint::Unsent => {
+            arrived.recv_timeout(Duration::from_secs(30)).unwrap()
+        }
     }
-    company.nodes[2].kill();
+    fixture.nodes[2].kill();
     let check = std::thread::spawn(move || {
         let answer = web::call(word(&grant["endpoint"]), word(&grant["token"]));
-        let wanted = if death == Death::Unanswered {
+        let wanted = if death == CrashPoint::Unanswered {
             "signed out"
         } else {
             RESULT
         };
         assert!(answer.body.contains(wanted), "{death:?}: {answer:?}");
         match (death, times.lock().as_slice()) {
-            (Death::Committed, [_]) => {}
+            (CrashPoint::Committed, [_]) => {}
             // A node waits at most 7 s for the issuer's response, so a retry must come later.
-            (Death::Unanswered | Death::Unsent, [first, second]) => {
+            (CrashPoint::Unanswered | CrashPoint::Unsent, [first, second]) => {
                 assert!(*second - *first > Duration::from_secs(7));
             }
             (_, times) => panic!("{death:?}: the issuer was asked at {times:?}"),
         }
     });
-    company.nodes[2].serve();
+    fixture.nodes[2].serve();
     check
 }

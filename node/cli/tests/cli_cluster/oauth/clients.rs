@@ -4,14 +4,14 @@ use base64ct::{Base64, Encoding as _};
 use serde_json::{Value, json};
 
 use super::browser::{encoded, query};
-use super::company::{CALLBACK, Company, VERIFIER};
+use super::fixture::{CALLBACK, SsoFixture, VERIFIER};
 use super::issuer::word;
 use crate::web::{self, RESULT};
 
 /// Opens `address` in a browser and returns the query of the final redirect.
-fn back_from(company: &Company, address: &str) -> Value {
+fn back_from(fixture: &SsoFixture, address: &str) -> Value {
     query(
-        company
+        fixture
             .browser("ann")
             .go(address, CALLBACK)
             .header("location"),
@@ -20,29 +20,29 @@ fn back_from(company: &Company, address: &str) -> Value {
 
 #[test]
 fn without_resource_the_server_is_the_only_one_or_that_of_the_scope_or_the_users_choice() {
-    let company = Company::start(1, "");
+    let fixture = SsoFixture::start(1, "");
     let opens = |back: &Value| {
-        let tokens = company.redeem(back, &json!({}));
-        ["shop", "wiki"].map(|server| company.call(server, &tokens).body == RESULT)
+        let tokens = fixture.redeem(back, &json!({}));
+        ["shop", "wiki"].map(|server| fixture.call(server, &tokens).body == RESULT)
     };
     let wiki = web::serve(|_| web::response(200, "", RESULT));
-    company.admin(&["server", "add", "wiki", "--url", &wiki]);
-    let (url, without) = (&company.people[0], json!({ "resource": null }));
+    fixture.admin(&["server", "add", "wiki", "--url", &wiki]);
+    let (url, without) = (&fixture.sso_urls[0], json!({ "resource": null }));
     for changes in [&without, &json!({ "resource": format!("{url}/") })] {
-        let back = back_from(&company, &company.address("", changes));
+        let back = back_from(&fixture, &fixture.address("", changes));
         assert_eq!(opens(&back), [true, false]);
     }
 
     let rule = |server| json!({ "server": server, "policy": "all" });
-    company.apply(&json!({ "grants": [rule("shop"), rule("wiki")] }));
-    let refused = web::call(&company.at("/mcp/wiki"), "none");
+    fixture.apply(&json!({ "grants": [rule("shop"), rule("wiki")] }));
+    let refused = web::call(&fixture.at("/mcp/wiki"), "none");
     let scope = refused.header("www-authenticate").split('"').nth(3);
-    let address = company.address("", &json!({ "resource": null, "scope": scope }));
-    assert_eq!(opens(&back_from(&company, &address)), [false, true]);
+    let address = fixture.address("", &json!({ "resource": null, "scope": scope }));
+    assert_eq!(opens(&back_from(&fixture, &address)), [false, true]);
 
-    let (address, mut browser) = (company.address("", &without), company.browser("ann"));
+    let (address, mut browser) = (fixture.address("", &without), fixture.browser("ann"));
     assert_eq!(
-        back_from(&company, &address)["error_description"],
+        back_from(&fixture, &address)["error_description"],
         "no server was chosen"
     );
     let page = browser.send("GET", &address, "").body;
@@ -54,7 +54,7 @@ fn without_resource_the_server_is_the_only_one_or_that_of_the_scope_or_the_users
         .split('"')
         .next();
     let form = json!({ "state": state, "decision": "continue", "server": "wiki" });
-    let onward = browser.send("POST", &company.at("/authorize"), &encoded(&form));
+    let onward = browser.send("POST", &fixture.at("/authorize"), &encoded(&form));
     let back = browser.go(onward.header("location"), CALLBACK);
     assert_eq!(opens(&query(back.header("location"))), [false, true]);
 
@@ -62,8 +62,8 @@ fn without_resource_the_server_is_the_only_one_or_that_of_the_scope_or_the_users
     let twice = |second: &str| {
         let second = encoded(&json!({ "resource": format!("{url}/mcp/{second}") }));
         back_from(
-            &company,
-            &format!("{}&{second}", company.address("shop", &json!({}))),
+            &fixture,
+            &format!("{}&{second}", fixture.address("shop", &json!({}))),
         )
     };
     for same in ["shop", "shop/?client=codex"] {
@@ -74,11 +74,11 @@ fn without_resource_the_server_is_the_only_one_or_that_of_the_scope_or_the_users
 
 #[test]
 fn a_long_state_comes_back_whole_and_leaves_no_cookie() {
-    let company = Company::start(1, "");
+    let fixture = SsoFixture::start(1, "");
     for (length, error) in [(8000, Value::Null), (12_000, json!("invalid_request"))] {
-        let (state, mut browser) = ("s".repeat(length), company.browser("ann"));
+        let (state, mut browser) = ("s".repeat(length), fixture.browser("ann"));
         let back = browser.go(
-            &company.address("shop", &json!({ "state": state })),
+            &fixture.address("shop", &json!({ "state": state })),
             CALLBACK,
         );
         let back = query(back.header("location"));
@@ -89,9 +89,9 @@ fn a_long_state_comes_back_whole_and_leaves_no_cookie() {
 
 #[test]
 fn token_requests_may_name_the_client_in_a_header_and_may_be_json() {
-    let company = Company::start(1, "");
+    let fixture = SsoFixture::start(1, "");
     let ask = |headers: &str, body: &str| -> Value {
-        web::send("POST", &company.at("/token"), headers, body)
+        web::send("POST", &fixture.at("/token"), headers, body)
             .body
             .parse()
             .unwrap()
@@ -100,53 +100,53 @@ fn token_requests_may_name_the_client_in_a_header_and_may_be_json() {
         let both = Base64::encode_string(format!("{id}:").as_bytes());
         format!("Authorization: Basic {both}\r\n")
     };
-    let code = &company.authorize("ann", "shop")["code"];
+    let code = &fixture.authorize("ann", "shop")["code"];
     let form =
         json!({ "grant_type": "authorization_code", "code": code, "code_verifier": VERIFIER });
-    let other = basic(word(&company.register("Other", &[CALLBACK])["client_id"]));
+    let other = basic(word(&fixture.register("Other", &[CALLBACK])["client_id"]));
     assert_eq!(ask(&other, &encoded(&form))["error"], "invalid_grant");
     assert_eq!(ask("", &encoded(&form))["error"], "invalid_request");
-    let tokens = ask(&basic(&company.client), &encoded(&form));
+    let tokens = ask(&basic(&fixture.client), &encoded(&form));
     assert_eq!(tokens["scope"], "mcp mcp:shop");
     let form = json!({ "grant_type": "refresh_token", "refresh_token": tokens["refresh_token"] });
     assert_eq!(ask(&other, &encoded(&form))["error"], "invalid_grant");
     assert_eq!(
-        company.call("shop", &ask("", &form.to_string())).body,
+        fixture.call("shop", &ask("", &form.to_string())).body,
         RESULT
     );
 }
 
 #[test]
 fn metadata_are_also_where_older_clients_look() {
-    let company = Company::start(1, "");
+    let fixture = SsoFixture::start(1, "");
     for (path, field) in [
         ("oauth-protected-resource", "resource"),
         ("oauth-authorization-server/mcp/shop", "issuer"),
     ] {
-        let found = web::send("GET", &company.at(&format!("/.well-known/{path}")), "", "");
+        let found = web::send("GET", &fixture.at(&format!("/.well-known/{path}")), "", "");
         assert_eq!(
             found.body.parse::<Value>().unwrap()[field],
-            company.people[0]
+            fixture.sso_urls[0]
         );
     }
 }
 
 #[test]
 fn a_prefix_allows_paths_below_it_on_its_host_and_a_refused_address_is_named() {
-    let company = Company::start(1, "");
-    company.apply(&json!({ "redirects": ["https://chat.example/oauth/*"] }));
+    let fixture = SsoFixture::start(1, "");
+    fixture.apply(&json!({ "redirects": ["https://chat.example/oauth/*"] }));
     for allowed in [
         "https://chat.example/oauth/Zq81",
         "https://www.cursor.com/agents/mcp/oauth/callback",
         "cursor://anysphere.cursor-mcp/oauth/user-shop/callback",
     ] {
-        let id = &company.register("Agent", &[allowed])["client_id"];
+        let id = &fixture.register("Agent", &[allowed])["client_id"];
         let own = json!({ "client_id": id, "redirect_uri": allowed });
-        let back = company
+        let back = fixture
             .browser("ann")
-            .go(&company.address("shop", &own), allowed);
-        let tokens = company.redeem(&query(back.header("location")), &own);
-        assert_eq!(company.call("shop", &tokens).body, RESULT);
+            .go(&fixture.address("shop", &own), allowed);
+        let tokens = fixture.redeem(&query(back.header("location")), &own);
+        assert_eq!(fixture.call("shop", &tokens).body, RESULT);
     }
     for refused in [
         "https://chat.example/oauth/",
@@ -161,13 +161,13 @@ fn a_prefix_allows_paths_below_it_on_its_host_and_a_refused_address_is_named() {
         "https://ann@chat.example/oauth/x",
         "http://chat.example/oauth/x",
     ] {
-        let answer = company.register("Agent", &[refused]);
+        let answer = fixture.register("Agent", &[refused]);
         assert_eq!(answer["error"], "invalid_redirect_uri", "{refused}");
     }
     // A rejected address is logged even if another address lets the registration succeed.
-    company.register("Agent", &[CALLBACK, "https://hosted.example/back"]);
+    fixture.register("Agent", &[CALLBACK, "https://hosted.example/back"]);
     assert!(
-        company.nodes[0]
+        fixture.nodes[0]
             .log()
             .contains("https://hosted.example/back")
     );
@@ -176,8 +176,8 @@ fn a_prefix_allows_paths_below_it_on_its_host_and_a_refused_address_is_named() {
 #[test]
 fn the_public_address_may_have_a_path_which_a_proxy_removes_or_leaves() {
     let url = "http://127.0.0.1:9/tools/tollbook";
-    let company = Company::start(1, &format!("url = \"{url}/\"\n"));
-    let get = |path: &str| web::send("GET", &company.at(path), "", "");
+    let fixture = SsoFixture::start(1, &format!("url = \"{url}/\"\n"));
+    let get = |path: &str| web::send("GET", &fixture.at(path), "", "");
     for (path, field, value) in [
         (
             "/.well-known/oauth-authorization-server/tools/tollbook",
@@ -212,8 +212,8 @@ fn the_public_address_may_have_a_path_which_a_proxy_removes_or_leaves() {
             .contains(r#"src="../console/me.js""#)
     );
 
-    let mut browser = company.browser("ann");
-    let address = company.address("", &json!({ "resource": format!("{url}/mcp/shop") }));
+    let mut browser = fixture.browser("ann");
+    let address = fixture.address("", &json!({ "resource": format!("{url}/mcp/shop") }));
     let page = browser.send("GET", &address, "");
     assert!(page.body.contains(r#"action="/tools/tollbook/authorize""#));
     let onward = browser.decide(&page, "continue");
@@ -224,14 +224,14 @@ fn the_public_address_may_have_a_path_which_a_proxy_removes_or_leaves() {
         .unwrap();
     let back = query(
         browser
-            .send("GET", &company.at(path), "")
+            .send("GET", &fixture.at(path), "")
             .header("location"),
     );
     assert_eq!(back["iss"], url);
-    let tokens = company.redeem(&back, &json!({}));
+    let tokens = fixture.redeem(&back, &json!({}));
     for path in ["/mcp/shop", "/tools/tollbook/mcp/shop"] {
         assert_eq!(
-            web::call(&company.at(path), word(&tokens["access_token"])).body,
+            web::call(&fixture.at(path), word(&tokens["access_token"])).body,
             RESULT
         );
     }

@@ -9,17 +9,17 @@ use tollbook_control::oauth::random::random_text;
 use tollbook_upstream::clock::Clock;
 use tollbook_upstream::jws::JwsKey;
 
-use super::company::{CALLBACK, Company};
 use super::dpop::new_key;
+use super::fixture::{CALLBACK, SsoFixture};
 use super::issuer::{with, word};
-use crate::tools::office::assert_has;
+use crate::tools::fixture::assert_has;
 use crate::web;
 
 /// Serves a metadata document with `headers` as the fixture's client. Returns its mutable fields.
-fn publish(company: &mut Company, headers: &'static str, fields: Value) -> Arc<Mutex<Value>> {
+fn publish(fixture: &mut SsoFixture, headers: &'static str, fields: Value) -> Arc<Mutex<Value>> {
     let fields = Arc::new(Mutex::new(fields));
     let served = Arc::clone(&fields);
-    company.client = web::serve(move |request| {
+    fixture.client = web::serve(move |request| {
         let id = format!("http://{}/client", request.header("host"));
         let usual = json!({ "client_id": id, "redirect_uris": [CALLBACK] });
         web::response(200, headers, &with(usual, &served.lock()).to_string())
@@ -27,20 +27,20 @@ fn publish(company: &mut Company, headers: &'static str, fields: Value) -> Arc<M
     fields
 }
 
-fn start() -> Company {
-    let company = Company::start(1, "");
-    company.apply(&json!({ "client_documents": ["127.0.0.1"] }));
-    company
+fn start() -> SsoFixture {
+    let fixture = SsoFixture::start(1, "");
+    fixture.apply(&json!({ "client_documents": ["127.0.0.1"] }));
+    fixture
 }
 
-fn consent_page(company: &Company) -> String {
-    web::send("GET", &company.address("shop", &json!({})), "", "").body
+fn consent_page(fixture: &SsoFixture) -> String {
+    web::send("GET", &fixture.address("shop", &json!({})), "", "").body
 }
 
 #[test]
 fn the_consent_page_has_the_documents_host_and_is_as_fresh_as_its_headers_ask() {
-    let mut company = start();
-    assert!(!consent_page(&company).contains("published by"));
+    let mut fixture = start();
+    assert!(!consent_page(&fixture).contains("published by"));
     for (headers, name) in [
         ("", "Old"),
         (
@@ -54,17 +54,17 @@ fn the_consent_page_has_the_documents_host_and_is_as_fresh_as_its_headers_ask() 
         ("Cache-Control: max-age=soon\r\n", "New"),
         ("Expires: Sat, 01 Jan 2000 00:00:00 GMT\r\n", "New"),
     ] {
-        let fields = publish(&mut company, headers, json!({ "client_name": "Old" }));
-        assert_has(&consent_page(&company), "by</dt><dd><bdi>127.0.0.1<");
+        let fields = publish(&mut fixture, headers, json!({ "client_name": "Old" }));
+        assert_has(&consent_page(&fixture), "by</dt><dd><bdi>127.0.0.1<");
         fields.lock()["client_name"] = "New".into();
-        assert_has(&consent_page(&company), &format!("<bdi>{name}<"));
+        assert_has(&consent_page(&fixture), &format!("<bdi>{name}<"));
     }
 }
 
 /// The parameters of a client assertion, with these changes to its claims.
-fn assertion(company: &Company, key: &JwsKey, changes: &Value) -> Value {
+fn assertion(fixture: &SsoFixture, key: &JwsKey, changes: &Value) -> Value {
     let claims = json!({
-        "iss": company.client, "sub": company.client, "aud": company.people[0],
+        "iss": fixture.client, "sub": fixture.client, "aud": fixture.sso_urls[0],
         "exp": Clock::default().wall().0 / 1_000_000 + 300, "jti": random_text(),
     });
     json!({
@@ -82,10 +82,10 @@ fn confidential(key: &JwsKey) -> Value {
 
 #[test]
 fn a_confidential_client_needs_a_new_assertion_for_each_request() {
-    let (mut company, key, other, usual) = (start(), new_key(), new_key(), json!({}));
-    let fields = publish(&mut company, "", confidential(&key));
-    let back = company.authorize("ann", "shop");
-    assert_eq!(company.redeem(&back, &usual)["error"], "invalid_client");
+    let (mut fixture, key, other, usual) = (start(), new_key(), new_key(), json!({}));
+    let fields = publish(&mut fixture, "", confidential(&key));
+    let back = fixture.authorize("ann", "shop");
+    assert_eq!(fixture.redeem(&back, &usual)["error"], "invalid_client");
     for (signer, changes, why) in [
         (&other, json!({}), "not signed by any"),
         (&key, json!({ "aud": "other" }), "another audience"),
@@ -96,40 +96,40 @@ fn a_confidential_client_needs_a_new_assertion_for_each_request() {
         (&key, json!({ "exp": 1_u64 << 40 }), "within one hour"),
         (&key, json!({ "jti": null }), "`jti`"),
     ] {
-        let refused = company.redeem(&back, &assertion(&company, signer, &changes));
+        let refused = fixture.redeem(&back, &assertion(&fixture, signer, &changes));
         assert_has(word(&refused["error_description"]), why);
     }
-    let first = assertion(&company, &key, &usual);
-    let tokens = company.redeem(&back, &first);
-    assert_eq!(company.refresh(&tokens)["error"], "invalid_client");
+    let first = assertion(&fixture, &key, &usual);
+    let tokens = fixture.redeem(&back, &first);
+    assert_eq!(fixture.refresh(&tokens)["error"], "invalid_client");
     let without_id = |path: &str, mut form: Value| {
         form["client_id"] = Value::Null;
         form["grant_type"] = "refresh_token".into();
         form["refresh_token"] = tokens["refresh_token"].clone();
         form["token"] = tokens["refresh_token"].clone();
-        company.post(path, &form)
+        fixture.post(path, &form)
     };
     assert_eq!(without_id("/token", json!({}))["error"], "invalid_grant");
     assert_has(&without_id("/token", first).to_string(), "used before");
     without_id("/revoke", json!({}));
-    assert_eq!(company.call("shop", &tokens).body, web::RESULT);
+    assert_eq!(fixture.call("shop", &tokens).body, web::RESULT);
 
     // A new key works although the document is cached.
     let set = json!({ "keys": [other.published()] }).to_string();
     fields.lock()["jwks_uri"] = web::serve(move |_| web::response(200, "", &set)).into();
-    let next = without_id("/token", assertion(&company, &other, &usual));
-    assert_eq!(company.call("shop", &next).body, web::RESULT);
-    without_id("/revoke", assertion(&company, &other, &usual));
-    assert_eq!(company.call("shop", &next).status(), 401);
+    let next = without_id("/token", assertion(&fixture, &other, &usual));
+    assert_eq!(fixture.call("shop", &next).body, web::RESULT);
+    without_id("/revoke", assertion(&fixture, &other, &usual));
+    assert_eq!(fixture.call("shop", &next).status(), 401);
 }
 
 #[test]
 fn a_document_with_any_credential_is_not_taken_for_a_public_client() {
-    let (mut company, key, method) = (start(), new_key(), "token_endpoint_auth_method");
-    let fields = publish(&mut company, "Cache-Control: no-store\r\n", json!({}));
-    let tokens = company.refresh(&company.sign_in("ann", "shop"));
+    let (mut fixture, key, method) = (start(), new_key(), "token_endpoint_auth_method");
+    let fields = publish(&mut fixture, "Cache-Control: no-store\r\n", json!({}));
+    let tokens = fixture.refresh(&fixture.sign_in("ann", "shop"));
     let methods = "token_endpoint_auth_methods_supported";
-    let unlisted = company.provider.url.replace("127.0.0.1", "localhost");
+    let unlisted = fixture.provider.url.replace("127.0.0.1", "localhost");
     for (changes, why) in [
         (
             json!({ method: "client_secret_basic" }),
@@ -146,12 +146,12 @@ fn a_document_with_any_credential_is_not_taken_for_a_public_client() {
         (json!({ "jwks_uri": unlisted }), "client_documents"),
     ] {
         *fields.lock() = changes;
-        assert_has(&consent_page(&company), why);
-        assert_eq!(company.refresh(&tokens)["error"], "invalid_client");
+        assert_has(&consent_page(&fixture), why);
+        assert_eq!(fixture.refresh(&tokens)["error"], "invalid_client");
     }
     *fields.lock() = confidential(&key);
-    assert_eq!(company.refresh(&tokens)["error"], "invalid_client");
-    let back = company.authorize("ann", "shop");
+    assert_eq!(fixture.refresh(&tokens)["error"], "invalid_client");
+    let back = fixture.authorize("ann", "shop");
     *fields.lock() = json!({ method: "none" });
-    assert_eq!(company.redeem(&back, &json!({}))["error"], "invalid_grant");
+    assert_eq!(fixture.redeem(&back, &json!({}))["error"], "invalid_grant");
 }

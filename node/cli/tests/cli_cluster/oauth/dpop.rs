@@ -8,9 +8,9 @@ use tollbook_upstream::clock::Clock;
 use tollbook_upstream::jws::JwsKey;
 
 use super::browser::{encoded, query};
-use super::company::{CALLBACK, Company, VERIFIER};
+use super::fixture::{CALLBACK, SsoFixture, VERIFIER};
 use super::issuer::word;
-use crate::tools::office::{assert_has, eventually};
+use crate::tools::fixture::{assert_has, eventually};
 use crate::web::{self, RESULT};
 
 const CALL: &str = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}"#;
@@ -20,40 +20,40 @@ pub(super) fn new_key() -> JwsKey {
 }
 
 /// The header line.
-fn proof(company: &Company, key: &JwsKey, path: &str, token: Option<&str>) -> String {
-    let url = format!("{}{path}", company.people[0]);
+fn proof(fixture: &SsoFixture, key: &JwsKey, path: &str, token: Option<&str>) -> String {
+    let url = format!("{}{path}", fixture.sso_urls[0]);
     let proof = prove(key, (&Method::POST, &url), token, Clock::default().wall());
     format!("DPoP: {}\r\n", proof.unwrap().to_str().unwrap())
 }
 
-fn ask_for_tokens(company: &Company, proof: &str, form: &Value) -> Value {
-    web::send("POST", &company.at("/token"), proof, &encoded(form))
+fn ask_for_tokens(fixture: &SsoFixture, proof: &str, form: &Value) -> Value {
+    web::send("POST", &fixture.at("/token"), proof, &encoded(form))
         .body
         .parse()
         .unwrap()
 }
 
-fn sign_in(company: &Company, proof: &str) -> Value {
+fn sign_in(fixture: &SsoFixture, proof: &str) -> Value {
     let form = json!({
-        "grant_type": "authorization_code", "client_id": company.client,
-        "code": company.authorize("ann", "shop")["code"], "code_verifier": VERIFIER,
+        "grant_type": "authorization_code", "client_id": fixture.client,
+        "code": fixture.authorize("ann", "shop")["code"], "code_verifier": VERIFIER,
     });
-    ask_for_tokens(company, proof, &form)
+    ask_for_tokens(fixture, proof, &form)
 }
 
 #[test]
 fn a_bound_token_needs_its_key_and_each_proof_works_once_in_the_whole_cluster() {
-    let (company, key, thief) = (Company::start(3, "dpop = true"), new_key(), new_key());
-    let first = proof(&company, &key, "/token", None);
-    let tokens = sign_in(&company, &first);
+    let (fixture, key, thief) = (SsoFixture::start(3, "dpop = true"), new_key(), new_key());
+    let first = proof(&fixture, &key, "/token", None);
+    let tokens = sign_in(&fixture, &first);
     assert_eq!(tokens["token_type"], "DPoP", "{tokens}");
     let token = word(&tokens["access_token"]);
     let call = |proof: &str| {
         let headers =
             format!("Authorization: DPoP {token}\r\nContent-Type: application/json\r\n{proof}");
-        web::send("POST", &company.at("/mcp/shop"), &headers, CALL).body
+        web::send("POST", &fixture.at("/mcp/shop"), &headers, CALL).body
     };
-    let once = proof(&company, &key, "/mcp/shop", Some(token));
+    let once = proof(&fixture, &key, "/mcp/shop", Some(token));
     let bodies = std::thread::scope(|scope| {
         [(); 12]
             .map(|()| scope.spawn(|| call(&once)))
@@ -61,24 +61,24 @@ fn a_bound_token_needs_its_key_and_each_proof_works_once_in_the_whole_cluster() 
     });
     let count = |part| bodies.iter().filter(|body| body.contains(part)).count();
     assert_eq!([count(RESULT), count("used before")], [1, 11], "{bodies:?}");
-    let intent = eventually(|| company.records("intent").pop());
+    let intent = eventually(|| fixture.records("intent").pop());
     assert_eq!([&intent["sender"], &intent["dpop_key"]], ["dpop", key.id()]);
-    for _ in &company.nodes {
-        assert_has(&company.call("shop", &tokens).body, "proof is required");
+    for _ in &fixture.nodes {
+        assert_has(&fixture.call("shop", &tokens).body, "proof is required");
     }
     for (header, reason) in [
         (String::new(), "dpop_missing"),
         (once, "dpop_replayed"),
         (
-            proof(&company, &thief, "/mcp/shop", Some(token)),
+            proof(&fixture, &thief, "/mcp/shop", Some(token)),
             "dpop_key",
         ),
-        (proof(&company, &key, "/mcp/", Some(token)), "dpop_target"),
+        (proof(&fixture, &key, "/mcp/", Some(token)), "dpop_target"),
         ("DPoP: a.b.c\r\n".to_owned(), "dpop_invalid"),
     ] {
         assert_has(&call(&header), "DPoP proof");
         eventually(|| {
-            company
+            fixture
                 .records("deny_auth")
                 .into_iter()
                 .find(|it| it["reason"] == reason)
@@ -88,29 +88,29 @@ fn a_bound_token_needs_its_key_and_each_proof_works_once_in_the_whole_cluster() 
     for header in [
         String::new(),
         first,
-        proof(&company, &thief, "/token", None),
+        proof(&fixture, &thief, "/token", None),
     ] {
         assert_eq!(
-            ask_for_tokens(&company, &header, &form)["error"],
+            ask_for_tokens(&fixture, &header, &form)["error"],
             "invalid_dpop_proof"
         );
     }
-    let next = ask_for_tokens(&company, &proof(&company, &key, "/token", None), &form);
+    let next = ask_for_tokens(&fixture, &proof(&fixture, &key, "/token", None), &form);
     assert_eq!(next["token_type"], "DPoP", "{next}");
     assert_eq!(
-        company.call("shop", &company.sign_in("bob", "shop")).body,
+        fixture.call("shop", &fixture.sign_in("bob", "shop")).body,
         RESULT
     );
 }
 
 #[test]
 fn proofs_are_ignored_by_default_and_can_be_required() {
-    let company = Company::start(1, "");
-    let tokens = sign_in(&company, &proof(&company, &new_key(), "/token", None));
+    let fixture = SsoFixture::start(1, "");
+    let tokens = sign_in(&fixture, &proof(&fixture, &new_key(), "/token", None));
     assert_eq!(tokens["token_type"], "Bearer", "{tokens}");
-    let company = Company::start(1, "require_dpop = true");
-    assert_eq!(sign_in(&company, "")["error"], "invalid_dpop_proof");
-    let refused = web::call(&company.at("/mcp/shop"), "tbo_any");
+    let fixture = SsoFixture::start(1, "require_dpop = true");
+    assert_eq!(sign_in(&fixture, "")["error"], "invalid_dpop_proof");
+    let refused = web::call(&fixture.at("/mcp/shop"), "tbo_any");
     let challenges = refused.headers("www-authenticate");
     assert_has(challenges[0], "resource_metadata=");
     assert_has(challenges[1], "DPoP error=");
@@ -118,17 +118,17 @@ fn proofs_are_ignored_by_default_and_can_be_required() {
 
 #[test]
 fn a_code_that_names_a_key_is_redeemed_only_with_that_key() {
-    let (company, key) = (Company::start(1, "dpop = true"), new_key());
-    let address = company.address("shop", &json!({ "dpop_jkt": key.id() }));
-    let back = company.browser("ann").go(&address, CALLBACK);
+    let (fixture, key) = (SsoFixture::start(1, "dpop = true"), new_key());
+    let address = fixture.address("shop", &json!({ "dpop_jkt": key.id() }));
+    let back = fixture.browser("ann").go(&address, CALLBACK);
     let form = json!({
-        "grant_type": "authorization_code", "client_id": company.client,
+        "grant_type": "authorization_code", "client_id": fixture.client,
         "code": query(back.header("location"))["code"], "code_verifier": VERIFIER,
     });
-    let redeem = |key| ask_for_tokens(&company, &proof(&company, key, "/token", None), &form);
+    let redeem = |key| ask_for_tokens(&fixture, &proof(&fixture, key, "/token", None), &form);
     let other = new_key();
     assert_eq!(
-        ask_for_tokens(&company, "", &form)["error"],
+        ask_for_tokens(&fixture, "", &form)["error"],
         "invalid_grant"
     );
     assert_eq!(redeem(&other)["error"], "invalid_grant");

@@ -18,22 +18,22 @@ use crate::web::{self, Message, response};
 pub(super) const SECRET: &str = "cl1ent/S3cret+of&the=gate";
 
 /// Intercepts the issuer's requests. Gets each request and a function for the normal response.
-type Front = Arc<dyn Fn(&Message, &dyn Fn() -> String) -> String + Send + Sync>;
+type IssuerInterceptor = Arc<dyn Fn(&Message, &dyn Fn() -> String) -> String + Send + Sync>;
 
 #[derive(Clone)]
 pub(super) struct Issuer {
     pub(super) url: String,
     pub(super) server: String,
-    books: Arc<Mutex<Books>>,
+    state: Arc<Mutex<IssuerState>>,
 }
 
 #[derive(Default)]
-pub(super) struct Books {
+pub(super) struct IssuerState {
     url: String,
     /// The quirks to imitate. The fields `metadata`, `resource`, `answer`, `tokens`, `header` and
     /// `claims` patch those objects. Other fields are options, read where they apply.
     pub(super) habits: Value,
-    pub(super) front: Option<Front>,
+    pub(super) front: Option<IssuerInterceptor>,
     pub(super) closed: BTreeSet<String>,
     /// Each access token's user and expiry.
     pub(super) access: BTreeMap<String, (String, Instant)>,
@@ -75,29 +75,29 @@ fn new_key() -> EcdsaKeyPair {
 
 impl Issuer {
     pub(super) fn start(habits: Value) -> Self {
-        let books = Arc::new(Mutex::new(Books {
+        let state = Arc::new(Mutex::new(IssuerState {
             habits,
             secrets: vec![SECRET.to_owned()],
-            ..Books::default()
+            ..IssuerState::default()
         }));
-        let (of_issuer, of_server, key) = (Arc::clone(&books), Arc::clone(&books), new_key());
+        let (of_issuer, of_server, key) = (Arc::clone(&state), Arc::clone(&state), new_key());
         let url = web::serve(move |request| {
             let (front, own) = (of_issuer.lock().front.clone(), || {
                 of_issuer.lock().issue(request, &key)
             });
             front.map_or_else(own, |front| front(request, &own))
         });
-        books.lock().url.clone_from(&url);
+        state.lock().url.clone_from(&url);
         let server = web::serve(move |request| of_server.lock().serve(request)) + "/mcp";
-        Self { url, server, books }
+        Self { url, server, state }
     }
 
-    pub(super) fn books(&self) -> MutexGuard<'_, Books> {
-        self.books.lock()
+    pub(super) fn state(&self) -> MutexGuard<'_, IssuerState> {
+        self.state.lock()
     }
 
     pub(super) fn renewals(&self) -> usize {
-        self.books()
+        self.state()
             .asked
             .iter()
             .filter(|form| form["grant_type"] == "refresh_token")
@@ -105,7 +105,7 @@ impl Issuer {
     }
 }
 
-impl Books {
+impl IssuerState {
     /// Applies the patch named `habit`, with `URL` replaced by the issuer's address.
     fn changed(&self, object: Value, habit: &str) -> Value {
         with(
@@ -217,9 +217,9 @@ impl Books {
 
     fn token(&mut self, asked: &Value, key: &EcdsaKeyPair) -> Result<Value, &'static str> {
         self.asked.push(asked.clone());
-        let (person, nonce) = self
+        let (user, nonce) = self
             .whose(asked)
-            .filter(|(person, _)| !self.closed.contains(person))
+            .filter(|(user, _)| !self.closed.contains(user))
             .ok_or("invalid_grant")?;
         let (access, refresh, life) = (
             self.draw(),
@@ -228,17 +228,17 @@ impl Books {
         );
         self.access.insert(
             access.clone(),
-            (person.clone(), Instant::now() + Duration::from_secs(life)),
+            (user.clone(), Instant::now() + Duration::from_secs(life)),
         );
         self.refresh
-            .insert(refresh.clone(), (person.clone(), access.clone()));
+            .insert(refresh.clone(), (user.clone(), access.clone()));
         let is_first_only = self.habits["one_refresh_token"] == true && asked["code"].is_null();
         let tokens = json!({
             "access_token": access,
             "refresh_token": (!is_first_only).then_some(refresh),
             "token_type": "bearer",
             "expires_in": life,
-            "id_token": self.id_token(&person, &nonce, key),
+            "id_token": self.id_token(&user, &nonce, key),
         });
         Ok(self.changed(tokens, "tokens"))
     }
@@ -246,9 +246,9 @@ impl Books {
     /// Validates a token request. Returns its user and the nonce.
     fn whose(&mut self, asked: &Value) -> Option<(String, Value)> {
         let exchanged = |token: &str, audience: &str| {
-            let person = self.holder(word(&asked[token]))?;
+            let user = self.holder(word(&asked[token]))?;
             Some((
-                format!("{person} for {}", word(&asked[audience])),
+                format!("{user} for {}", word(&asked[audience])),
                 Value::Null,
             ))
         };
@@ -274,26 +274,26 @@ impl Books {
             }
             _ => {
                 let token = word(&asked["refresh_token"]);
-                let (person, access) = self.refresh.get(token)?.clone();
+                let (user, access) = self.refresh.get(token)?.clone();
                 if self.habits["keeps_refresh_tokens"] != true {
                     self.refresh.remove(token);
                 }
                 if self.habits["ends_access_tokens"] == true {
                     self.access.remove(&access);
                 }
-                Some((person, Value::Null))
+                Some((user, Value::Null))
             }
         }
     }
 
-    fn id_token(&mut self, person: &str, nonce: &Value, key: &EcdsaKeyPair) -> String {
+    fn id_token(&mut self, user: &str, nonce: &Value, key: &EcdsaKeyPair) -> String {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap()
             .as_secs();
         let claims = json!({
             "iss": self.url, "aud": "gate", "exp": now + 300, "nonce": nonce,
-            "sub": format!("id-of-{person}"), "email": person, "groups": ["staff"],
+            "sub": format!("id-of-{user}"), "email": user, "groups": ["staff"],
         });
         let lacks_groups = self.habits["groups_only_at_first"] == true && nonce.is_null();
         let claims = with(
@@ -320,7 +320,7 @@ impl Books {
         self.access
             .get(token)
             .filter(|(_, until)| Instant::now() < *until)
-            .map(|(person, _)| person.clone())
+            .map(|(user, _)| user.clone())
     }
 
     fn serve(&mut self, request: &Message) -> String {
@@ -336,13 +336,13 @@ impl Books {
             let resource = json!({ "resource": url, "authorization_servers": [issuer] });
             return response(200, "", &self.changed(resource, "resource").to_string());
         }
-        let person = request
+        let user = request
             .header("authorization")
             .strip_prefix("Bearer ")
             .and_then(|token| self.holder(token));
-        match person.filter(|_| self.habits["server_refuses_all"] != true) {
-            Some(person) => {
-                self.ran.push(person);
+        match user.filter(|_| self.habits["server_refuses_all"] != true) {
+            Some(user) => {
+                self.ran.push(user);
                 response(200, "", web::RESULT)
             }
             None if self.habits["no_challenge"] == true => response(401, "", ""),

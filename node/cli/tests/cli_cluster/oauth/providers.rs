@@ -5,14 +5,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
-use super::company::{ALWAYS_ASKS, Company};
+use super::fixture::{ALWAYS_ASKS, SsoFixture};
 use super::issuer::{Issuer, SECRET, word};
 use crate::web;
 
 /// Makes the issuer give this response at one path.
 pub(super) fn responds(issuer: &Issuer, path: &'static str, status: u16, body: &Value) {
     let response = web::response(status, "", &body.to_string());
-    issuer.books().front = Some(Arc::new(move |request, own| {
+    issuer.state().front = Some(Arc::new(move |request, own| {
         if request.target() == path {
             response.clone()
         } else {
@@ -23,46 +23,46 @@ pub(super) fn responds(issuer: &Issuer, path: &'static str, status: u16, body: &
 
 #[test]
 fn the_log_has_the_providers_reason_without_the_secrets_that_it_repeats() {
-    let company = Company::start(1, "");
+    let fixture = SsoFixture::start(1, "");
     let (unsent, part) = ("k9".repeat(16), SECRET.split_at(12).0);
     let said = format!("AADSTS7000215: bad secret {SECRET} ({part}),\r\n\u{1b}tökén {unsent}.");
     for status in [401, 500] {
         let refusal = json!({ "error": "invalid_client", "error_description": said });
-        responds(&company.provider, "/token", status, &refusal);
-        let back = company.authorize("ann", "shop");
+        responds(&fixture.provider, "/token", status, &refusal);
+        let back = fixture.authorize("ann", "shop");
         let told = word(&back["error_description"]);
         assert!(!told.is_empty() && !told.contains("AADSTS"), "{back}");
     }
-    company.provider.books().front = None;
+    fixture.provider.state().front = None;
     let answer = json!({ "error": "access_denied", "error_description": "not assigned to it" });
-    company.provider.books().habits = json!({ "answer": answer });
-    company.authorize("ann", "shop");
-    let log = company.nodes[0].log();
+    fixture.provider.state().habits = json!({ "answer": answer });
+    fixture.authorize("ann", "shop");
+    let log = fixture.nodes[0].log();
     let cleaned = "AADSTS7000215: bad secret [redacted] ([redacted]), tökén [redacted].";
     assert_eq!(log.matches(cleaned).count(), 2, "{log}");
     assert!(log.contains("`access_denied`: not assigned to it"), "{log}");
-    company.finish(&[]);
+    fixture.finish(&[]);
 }
 
 #[test]
-fn a_last_slash_in_the_issuer_and_a_clock_that_is_minutes_ahead_keep_nobody_out() {
-    let company = Company::start(1, "");
+fn a_trailing_slash_in_the_issuer_and_small_clock_skew_are_tolerated() {
+    let fixture = SsoFixture::start(1, "");
     let ahead = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap()
         .as_secs()
         + 200;
-    company.provider.books().habits =
+    fixture.provider.state().habits =
         json!({ "metadata": { "issuer": "URL/" }, "claims": { "nbf": ahead } });
-    let tokens = company.sign_in("ann", "shop");
-    assert_eq!(company.call("shop", &tokens).body, web::RESULT);
+    let tokens = fixture.sign_in("ann", "shop");
+    assert_eq!(fixture.call("shop", &tokens).body, web::RESULT);
     // The administrator adds the slash too, which must not change any user's account.
-    let issuer = format!("{}/", company.provider.url);
-    company.apply(&json!({ "provider": { "issuer": issuer } }));
-    assert!(company.refresh(&tokens)["access_token"].is_string());
-    company.sign_in("ann", "shop");
-    company.provider.books().habits["claims"]["nbf"] = (ahead + 3600).into();
-    let back = company.authorize("ann", "shop");
+    let issuer = format!("{}/", fixture.provider.url);
+    fixture.apply(&json!({ "provider": { "issuer": issuer } }));
+    assert!(fixture.refresh(&tokens)["access_token"].is_string());
+    fixture.sign_in("ann", "shop");
+    fixture.provider.state().habits["claims"]["nbf"] = (ahead + 3600).into();
+    let back = fixture.authorize("ann", "shop");
     assert!(
         word(&back["error_description"]).contains("not valid yet"),
         "{back}"
@@ -71,7 +71,7 @@ fn a_last_slash_in_the_issuer_and_a_clock_that_is_minutes_ahead_keep_nobody_out(
 
 #[test]
 fn a_refused_refresh_ends_the_sign_in_unless_it_is_temporary_or_about_the_gateways_secret() {
-    let company = Company::start(1, ALWAYS_ASKS);
+    let fixture = SsoFixture::start(1, ALWAYS_ASKS);
     for (status, code, description, ends) in [
         (
             400,
@@ -95,47 +95,47 @@ fn a_refused_refresh_ends_the_sign_in_unless_it_is_temporary_or_about_the_gatewa
         (401, "invalid_client", "", false),
         (401, "access_denied", "Unauthorized", false),
     ] {
-        company.provider.books().front = None;
-        let tokens = company.sign_in(&format!("{code}-{status}"), "shop");
+        fixture.provider.state().front = None;
+        let tokens = fixture.sign_in(&format!("{code}-{status}"), "shop");
         let refusal = json!({ "error": code, "error_description": description });
-        responds(&company.provider, "/token", status, &refusal);
-        let next = company.refresh(&tokens);
+        responds(&fixture.provider, "/token", status, &refusal);
+        let next = fixture.refresh(&tokens);
         assert_eq!(
             next["error"].as_str(),
             ends.then_some("invalid_grant"),
             "{code}: {next}"
         );
         if ends {
-            assert_eq!(company.call("shop", &tokens).status(), 401);
+            assert_eq!(fixture.call("shop", &tokens).status(), 401);
         }
     }
 }
 
 /// The group `staff` is denied everything, and all other users are allowed everything.
-fn restrict_staff(company: &Company, provider: &Value) {
+fn restrict_staff(fixture: &SsoFixture, provider: &Value) {
     let grants = json!([
         { "server": "shop", "policy": "none", "groups": ["staff"] },
         { "server": "shop", "policy": "all" },
     ]);
-    company.apply(&json!({ "grants": grants, "provider": provider }));
+    fixture.apply(&json!({ "grants": grants, "provider": provider }));
 }
 
-fn is_restricted(company: &Company, tokens: &Value) -> bool {
-    let answer = company.call("shop", tokens);
+fn is_restricted(fixture: &SsoFixture, tokens: &Value) -> bool {
+    let answer = fixture.call("shop", tokens);
     assert_eq!(answer.status(), 200, "{answer:?}");
     answer.body.contains("POLICY DENIED")
 }
 
-fn with_userinfo(company: &Company, claims: &Value) {
-    company.provider.books().habits =
+fn with_userinfo(fixture: &SsoFixture, claims: &Value) {
+    fixture.provider.state().habits =
         json!({ "metadata": { "userinfo_endpoint": "URL/userinfo" }, "claims": claims });
 }
 
 #[test]
 fn groups_that_cannot_be_read_refuse_the_sign_in() {
-    let company = Company::start(1, "");
-    with_userinfo(&company, &json!({ "groups": null }));
-    restrict_staff(&company, &json!({}));
+    let fixture = SsoFixture::start(1, "");
+    with_userinfo(&fixture, &json!({ "groups": null }));
+    restrict_staff(&fixture, &json!({}));
     for (status, body) in [
         (403, json!({ "error": "insufficient_scope" })),
         (404, json!({})),
@@ -145,32 +145,32 @@ fn groups_that_cannot_be_read_refuse_the_sign_in() {
         (200, json!({ "sub": "id-of-ann", "groups": "sales,staff" })),
         (200, json!({ "sub": "id-of-ann", "groups": "[\"staff\"]" })),
     ] {
-        responds(&company.provider, "/userinfo", status, &body);
+        responds(&fixture.provider, "/userinfo", status, &body);
         assert_eq!(
-            company.authorize("ann", "shop")["error"],
+            fixture.authorize("ann", "shop")["error"],
             "access_denied",
             "{body}"
         );
     }
     // A valid response without the claim means no groups, unless `missing_groups` says otherwise.
     responds(
-        &company.provider,
+        &fixture.provider,
         "/userinfo",
         200,
         &json!({ "sub": "id-of-ann" }),
     );
-    assert!(!is_restricted(&company, &company.sign_in("ann", "shop")));
-    restrict_staff(&company, &json!({ "missing_groups": "refuse" }));
-    assert_eq!(company.authorize("ann", "shop")["error"], "access_denied");
-    restrict_staff(&company, &json!({ "missing_groups": "empty" }));
-    responds(&company.provider, "/userinfo", 403, &json!({}));
-    assert!(!is_restricted(&company, &company.sign_in("ann", "shop")));
+    assert!(!is_restricted(&fixture, &fixture.sign_in("ann", "shop")));
+    restrict_staff(&fixture, &json!({ "missing_groups": "refuse" }));
+    assert_eq!(fixture.authorize("ann", "shop")["error"], "access_denied");
+    restrict_staff(&fixture, &json!({ "missing_groups": "empty" }));
+    responds(&fixture.provider, "/userinfo", 403, &json!({}));
+    assert!(!is_restricted(&fixture, &fixture.sign_in("ann", "shop")));
 }
 
 #[test]
 fn claims_may_be_nested_and_their_names_may_have_dots() {
-    let company = Company::start(1, "");
-    company.provider.books().habits = json!({ "claims": {
+    let fixture = SsoFixture::start(1, "");
+    fixture.provider.state().habits = json!({ "claims": {
         "realm_access": { "roles": ["staff"] },
         "resource_access": { "gate.example": { "roles": ["staff"] } },
         "https://acme.example/groups": ["staff"],
@@ -182,18 +182,18 @@ fn claims_may_be_nested_and_their_names_may_have_dots() {
         "https://acme.example/groups",
     ] {
         restrict_staff(
-            &company,
+            &fixture,
             &json!({ "groups": claim, "owner": "profile.login" }),
         );
         assert!(
-            is_restricted(&company, &company.sign_in("ann", "shop")),
+            is_restricted(&fixture, &fixture.sign_in("ann", "shop")),
             "{claim}"
         );
     }
     for claim in ["realm_access", "email.roles"] {
-        restrict_staff(&company, &json!({ "groups": claim }));
+        restrict_staff(&fixture, &json!({ "groups": claim }));
         assert_eq!(
-            company.authorize("ann", "shop")["error"],
+            fixture.authorize("ann", "shop")["error"],
             "access_denied",
             "{claim}"
         );
@@ -202,58 +202,58 @@ fn claims_may_be_nested_and_their_names_may_have_dots() {
 
 #[test]
 fn a_refresh_that_brings_no_groups_keeps_the_last_known_ones_until_the_grace_ends() {
-    let company = Company::start(1, ALWAYS_ASKS);
-    with_userinfo(&company, &json!({}));
-    restrict_staff(&company, &json!({}));
+    let fixture = SsoFixture::start(1, ALWAYS_ASKS);
+    with_userinfo(&fixture, &json!({}));
+    restrict_staff(&fixture, &json!({}));
     // Only the first ID token has the groups.
-    company.provider.books().habits["groups_only_at_first"] = true.into();
-    responds(&company.provider, "/userinfo", 403, &json!({}));
-    let tokens = company.refresh(&company.sign_in("ann", "shop"));
-    assert!(is_restricted(&company, &tokens));
+    fixture.provider.state().habits["groups_only_at_first"] = true.into();
+    responds(&fixture.provider, "/userinfo", 403, &json!({}));
+    let tokens = fixture.refresh(&fixture.sign_in("ann", "shop"));
+    assert!(is_restricted(&fixture, &tokens));
     responds(
-        &company.provider,
+        &fixture.provider,
         "/userinfo",
         200,
         &json!({ "sub": "id-of-ann" }),
     );
-    let tokens = company.refresh(&tokens);
-    assert!(is_restricted(&company, &tokens));
-    company.apply(&json!({ "grace": "1ms" }));
-    assert_eq!(company.refresh(&tokens)["error"], "invalid_grant");
+    let tokens = fixture.refresh(&tokens);
+    assert!(is_restricted(&fixture, &tokens));
+    fixture.apply(&json!({ "grace": "1ms" }));
+    assert_eq!(fixture.refresh(&tokens)["error"], "invalid_grant");
 }
 
 #[test]
 fn a_refresh_without_an_id_token_says_nothing_about_the_groups_of_an_id_token() {
     for missing_groups in [Value::Null, json!("empty")] {
-        let company = Company::start(1, ALWAYS_ASKS);
-        with_userinfo(&company, &json!({}));
-        restrict_staff(&company, &json!({ "missing_groups": missing_groups }));
+        let fixture = SsoFixture::start(1, ALWAYS_ASKS);
+        with_userinfo(&fixture, &json!({}));
+        restrict_staff(&fixture, &json!({ "missing_groups": missing_groups }));
         let silent = json!({ "sub": "id-of-ann" });
-        responds(&company.provider, "/userinfo", 200, &silent);
-        let tokens = company.refresh(&company.sign_in("ann", "shop"));
-        company.provider.books().habits["tokens"] = json!({ "id_token": null });
-        let tokens = company.refresh(&tokens);
-        assert!(is_restricted(&company, &tokens), "{missing_groups}");
-        company.apply(&json!({ "grace": "1ms" }));
-        assert_eq!(company.refresh(&tokens)["error"], "invalid_grant");
+        responds(&fixture.provider, "/userinfo", 200, &silent);
+        let tokens = fixture.refresh(&fixture.sign_in("ann", "shop"));
+        fixture.provider.state().habits["tokens"] = json!({ "id_token": null });
+        let tokens = fixture.refresh(&tokens);
+        assert!(is_restricted(&fixture, &tokens), "{missing_groups}");
+        fixture.apply(&json!({ "grace": "1ms" }));
+        assert_eq!(fixture.refresh(&tokens)["error"], "invalid_grant");
     }
 }
 
 #[test]
 fn groups_are_read_again_when_the_rules_name_another_claim() {
-    let company = Company::start(1, "");
+    let fixture = SsoFixture::start(1, "");
     let everybody = json!([{ "server": "shop", "policy": "all" }]);
-    company.apply(&json!({ "grants": everybody, "provider": { "groups": null } }));
-    let [ann, bob] = ["ann", "bob"].map(|user| company.sign_in(user, "shop"));
-    restrict_staff(&company, &json!({}));
-    assert!(is_restricted(&company, &company.refresh(&ann)));
-    responds(&company.provider, "/token", 503, &json!({}));
-    assert_eq!(company.refresh(&bob)["error"], "temporarily_unavailable");
+    fixture.apply(&json!({ "grants": everybody, "provider": { "groups": null } }));
+    let [ann, bob] = ["ann", "bob"].map(|user| fixture.sign_in(user, "shop"));
+    restrict_staff(&fixture, &json!({}));
+    assert!(is_restricted(&fixture, &fixture.refresh(&ann)));
+    responds(&fixture.provider, "/token", 503, &json!({}));
+    assert_eq!(fixture.refresh(&bob)["error"], "temporarily_unavailable");
 }
 
 #[test]
 fn the_default_scopes_are_those_that_the_rules_need_and_the_provider_lists() {
-    let company = Company::start(1, "");
+    let fixture = SsoFixture::start(1, "");
     for (owner, listed, asked) in [
         (
             "email",
@@ -267,20 +267,20 @@ fn the_default_scopes_are_those_that_the_rules_need_and_the_provider_lists() {
             "openid offline_access profile groups",
         ),
     ] {
-        company.provider.books().habits = json!({
+        fixture.provider.state().habits = json!({
             "metadata": { "scopes_supported": listed },
             "claims": { "preferred_username": "a.lee" },
             "wants": { "scope": asked, "prompt": asked.contains("offline").then_some("consent") },
         });
-        company.apply(&json!({ "provider": { "owner": owner } }));
-        company.sign_in("ann", "shop");
+        fixture.apply(&json!({ "provider": { "owner": owner } }));
+        fixture.sign_in("ann", "shop");
     }
 }
 
 #[test]
 fn an_unverified_address_names_no_user_unless_the_administrator_vouches_for_it() {
-    let company = Company::start(1, "");
-    company.provider.books().habits = json!({ "claims": {
+    let fixture = SsoFixture::start(1, "");
+    fixture.provider.state().habits = json!({ "claims": {
         "email": "ann@acme.example", "email_verified": false, "name": "Ann@acme.example",
     } });
     for (provider, is_admitted) in [
@@ -289,34 +289,34 @@ fn an_unverified_address_names_no_user_unless_the_administrator_vouches_for_it()
         (json!({ "owner": "sub" }), true),
         (json!({ "owner": "email", "trust_email": true }), true),
     ] {
-        company.apply(&json!({ "provider": provider }));
-        let back = company.authorize("ann", "shop");
+        fixture.apply(&json!({ "provider": provider }));
+        let back = fixture.authorize("ann", "shop");
         assert_eq!(back["code"].is_string(), is_admitted, "{provider}: {back}");
     }
 }
 
 #[test]
 fn tokens_that_list_hundreds_of_groups_are_stored_renewed_and_sealed_again() {
-    let company = Company::start(1, ALWAYS_ASKS);
+    let fixture = SsoFixture::start(1, ALWAYS_ASKS);
     let describe = |count: usize, token_bytes: usize| {
         let names = (0..count).map(|number| format!("{number:050}"));
         let groups: Vec<String> = names.chain(["staff".to_owned()]).collect();
         let token = "t".repeat(token_bytes);
-        company.provider.books().habits =
+        fixture.provider.state().habits =
             json!({ "claims": { "groups": groups }, "tokens": { "access_token": token } });
     };
     describe(550, 40_000);
-    let tokens = company.sign_in("ann", "shop");
-    company.admin(&["seal", "rotate"]);
+    let tokens = fixture.sign_in("ann", "shop");
+    fixture.admin(&["seal", "rotate"]);
     assert_eq!(
-        company.call("shop", &company.refresh(&tokens)).body,
+        fixture.call("shop", &fixture.refresh(&tokens)).body,
         web::RESULT
     );
     // One provider refresh for redeeming the code, and one for the client's refresh.
-    assert_eq!(company.provider.renewals(), 2);
+    assert_eq!(fixture.provider.renewals(), 2);
     for (count, token_bytes, limit) in [(700, 40, "32 KiB"), (1, 140_000, "128 KiB")] {
         describe(count, token_bytes);
-        let back = company.authorize("bob", "shop");
+        let back = fixture.authorize("bob", "shop");
         assert!(word(&back["error_description"]).contains(limit), "{back}");
     }
 }

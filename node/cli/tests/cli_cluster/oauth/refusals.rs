@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::browser::query;
-use super::company::{CALLBACK, Company, LOOPBACK};
+use super::fixture::{CALLBACK, LOOPBACK, SsoFixture};
 use super::issuer::{Issuer, word};
 use crate::node::{Node, text, tollbook};
 use crate::web;
@@ -26,12 +26,12 @@ fn refused(output: &Output, why: &str) {
 
 #[test]
 fn wrong_requests_of_clients_and_wrong_answers_of_the_provider_store_nothing() {
-    let company = Company::start(1, "requests_per_second = 100000");
-    let before = company.records("admin");
+    let fixture = SsoFixture::start(1, "requests_per_second = 100000");
+    let before = fixture.records("admin");
     for case in cases("requests") {
-        let answer = company
+        let answer = fixture
             .browser("ann")
-            .send("GET", &company.address("shop", &case[0]), "");
+            .send("GET", &fixture.address("shop", &case[0]), "");
         let back = query(answer.header("location"));
         assert_eq!(back["error"].as_str().unwrap_or("page"), case[1], "{case}");
         assert!(
@@ -39,43 +39,43 @@ fn wrong_requests_of_clients_and_wrong_answers_of_the_provider_store_nothing() {
             "{case}"
         );
     }
-    let twice = company.address("shop", &json!({})) + "&redirect_uri=x";
+    let twice = fixture.address("shop", &json!({})) + "&redirect_uri=x";
     assert_eq!(web::send("GET", &twice, "", "").status(), 400);
     assert_eq!(
-        company.register("x", &["https://other.example/"])["error"],
+        fixture.register("x", &["https://other.example/"])["error"],
         "invalid_redirect_uri"
     );
     assert_eq!(
-        company.register("x", &[CALLBACK; 120])["error"],
+        fixture.register("x", &[CALLBACK; 120])["error"],
         "invalid_client_metadata"
     );
     for case in cases("providers") {
-        company.provider.books().habits = case[0].clone();
-        let back = company.authorize("ann", "shop");
+        fixture.provider.state().habits = case[0].clone();
+        let back = fixture.authorize("ann", "shop");
         assert!(
             back["error"] == "access_denied"
                 && word(&back["error_description"]).contains(word(&case[1])),
             "{case}: {back}"
         );
     }
-    assert_eq!(company.records("admin"), before);
+    assert_eq!(fixture.records("admin"), before);
 
     // A failed attempt does not consume the code.
-    company.provider.books().habits = json!({});
-    let back = company.authorize("ann", "shop");
+    fixture.provider.state().habits = json!({});
+    let back = fixture.authorize("ann", "shop");
     for case in cases("codes") {
-        assert_eq!(company.redeem(&back, &case[0])["error"], case[1], "{case}");
+        assert_eq!(fixture.redeem(&back, &case[0])["error"], case[1], "{case}");
     }
-    assert_eq!(company.redeem(&back, &json!({}))["token_type"], "Bearer");
-    company.finish(&[]);
+    assert_eq!(fixture.redeem(&back, &json!({}))["token_type"], "Bearer");
+    fixture.finish(&[]);
 }
 
 #[test]
 fn consent_counts_once_and_in_its_own_browser_only() {
-    let company = Company::start(1, "");
-    let id = &company.register("<b>\u{202e}x\"", &[CALLBACK])["client_id"];
-    let address = company.address("shop", &json!({ "client_id": id }));
-    let (mut own, mut other) = (company.browser("ann"), company.browser("bob"));
+    let fixture = SsoFixture::start(1, "");
+    let id = &fixture.register("<b>\u{202e}x\"", &[CALLBACK])["client_id"];
+    let address = fixture.address("shop", &json!({ "client_id": id }));
+    let (mut own, mut other) = (fixture.browser("ann"), fixture.browser("bob"));
     let pages: Vec<_> = (0..9).map(|_| own.send("GET", &address, "")).collect();
     assert_eq!(own.cookies.len(), 8);
     let page = &pages[1];
@@ -115,10 +115,10 @@ fn consent_counts_once_and_in_its_own_browser_only() {
 }
 
 #[test]
-fn a_flood_of_strangers_is_refused_and_keeps_nobody_from_refreshing() {
-    let company = Company::start(1, "requests_per_second = 10");
-    let tokens = company.sign_in("ann", "shop");
-    let mut answers = (0..1000).map(|_| web::send("POST", &company.at("/register"), "", "{}"));
+fn an_anonymous_flood_is_rate_limited_and_does_not_block_refreshes() {
+    let fixture = SsoFixture::start(1, "requests_per_second = 10");
+    let tokens = fixture.sign_in("ann", "shop");
+    let mut answers = (0..1000).map(|_| web::send("POST", &fixture.at("/register"), "", "{}"));
     assert_eq!(
         answers
             .find(|answer| answer.status() == 429)
@@ -126,22 +126,22 @@ fn a_flood_of_strangers_is_refused_and_keeps_nobody_from_refreshing() {
             .header("retry-after"),
         "1"
     );
-    assert_eq!(company.refresh(&tokens)["token_type"], "Bearer");
+    assert_eq!(fixture.refresh(&tokens)["token_type"], "Bearer");
 }
 
 #[test]
-fn wrong_rules_leave_those_in_force_and_right_ones_are_read_as_saved() {
-    let company = Company::start(1, "");
+fn invalid_rules_change_nothing_and_valid_ones_load_from_utf16() {
+    let fixture = SsoFixture::start(1, "");
     for case in cases("rules") {
-        let file = company.file(&company.rules(&case[0]));
+        let file = fixture.file(&fixture.rules(&case[0]));
         refused(
-            &company.nodes[0].run_with(&["sign-in", "apply", &file], ""),
+            &fixture.nodes[0].run_with(&["sign-in", "apply", &file], ""),
             word(&case[1]),
         );
     }
     let (file, saved) = (
-        company.file(&Value::Null),
-        format!("\u{feff}{:#}\r\n", company.rules(&json!({}))),
+        fixture.file(&Value::Null),
+        format!("\u{feff}{:#}\r\n", fixture.rules(&json!({}))),
     );
     fs::write(
         &file,
@@ -151,7 +151,7 @@ fn wrong_rules_leave_those_in_force_and_right_ones_are_read_as_saved() {
             .collect::<Vec<u8>>(),
     )
     .unwrap();
-    assert_eq!(company.admin(&["sign-in", "apply", &file])["revision"], 1);
+    assert_eq!(fixture.admin(&["sign-in", "apply", &file])["revision"], 1);
     refused(
         &Node::start().run(&["sign-in", "apply", &file]),
         "`sso.listen`",
@@ -166,46 +166,46 @@ fn wrong_rules_leave_those_in_force_and_right_ones_are_read_as_saved() {
             "{tried:?}"
         );
     }
-    company.finish(&[]);
+    fixture.finish(&[]);
 }
 
 #[test]
 fn a_wrong_issuer_connects_nothing() {
-    let (company, issuer) = (Company::start(1, ""), Issuer::start(json!({})));
-    company.add("s", &issuer.server, &[]);
-    let (before, flags) = (company.records("admin"), [LOOPBACK, "--headless"]);
+    let (fixture, issuer) = (SsoFixture::start(1, ""), Issuer::start(json!({})));
+    fixture.add("s", &issuer.server, &[]);
+    let (before, flags) = (fixture.records("admin"), [LOOPBACK, "--headless"]);
     for case in cases("issuers") {
-        issuer.books().habits = case[0].clone();
-        refused(&company.connect("s", &flags), word(&case[1]));
+        issuer.state().habits = case[0].clone();
+        refused(&fixture.connect("s", &flags), word(&case[1]));
     }
-    issuer.books().habits = json!({});
-    refused(&company.connect("s", &[]), "must be `https`");
+    issuer.state().habits = json!({});
+    refused(&fixture.connect("s", &[]), "must be `https`");
     refused(
-        &company.connect("s", &[LOOPBACK, "--parameter=state=x"]),
+        &fixture.connect("s", &[LOOPBACK, "--parameter=state=x"]),
         "set by the gateway",
     );
     // Both by IP address and by host name.
     for host in ["https://127.0.0.1", "https://localhost"] {
         refused(
-            &company.connect(
+            &fixture.connect(
                 "s",
                 &["--issuer", &issuer.url.replace("http://127.0.0.1", host)],
             ),
             "private address",
         );
     }
-    issuer.books().front = Some(Arc::new(|_, _| {
+    issuer.state().front = Some(Arc::new(|_, _| {
         format!("HTTP/1.1 200 OK\r\n\r\n{}", " ".repeat(1 << 20))
     }));
-    refused(&company.connect("s", &flags), "larger than 524288 bytes");
-    assert_eq!(company.records("admin"), before);
+    refused(&fixture.connect("s", &flags), "larger than 524288 bytes");
+    assert_eq!(fixture.records("admin"), before);
 
     // The `state` of a completed connection cannot be replayed.
-    issuer.books().front = None;
-    let first = company.connect("s", &flags);
+    issuer.state().front = None;
+    let first = fixture.connect("s", &flags);
     assert!(first.status.success(), "{first:?}");
     let state = &query(text(&first.stderr).lines().nth(1).unwrap())["state"];
-    issuer.books().habits = json!({ "answer": { "state": state } });
-    refused(&company.connect("s", &flags), "`state`");
-    company.finish(&[issuer]);
+    issuer.state().habits = json!({ "answer": { "state": state } });
+    refused(&fixture.connect("s", &flags), "`state`");
+    fixture.finish(&[issuer]);
 }

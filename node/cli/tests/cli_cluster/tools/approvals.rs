@@ -2,12 +2,14 @@
 
 use serde_json::json;
 
-use super::office::{Office, always_asks, assert_has, eventually, message_in, request_in, tool};
-use crate::watched::{Watched, hits};
+use super::fixture::{
+    ClusterFixture, always_asks, assert_has, eventually, message_in, request_in, tool,
+};
+use crate::captured_node::{CapturedNode, hits};
 
 #[test]
 fn only_another_approver_decides_and_the_call_passes_once() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let server = office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({"a": always_asks()}));
     let [ann, bob, eve] = [
@@ -15,7 +17,7 @@ fn only_another_approver_decides_and_the_call_passes_once() {
         ("bob", "approver"),
         ("eve", "reader"),
     ]
-    .map(|(name, role)| office.person(name, role).1);
+    .map(|(name, role)| office.user(name, role).1);
     let call = || agent.call("a", &json!({"to": "x\u{202e}y"}));
     let id = request_in(&call());
     assert_eq!(request_in(&call()), id);
@@ -58,8 +60,8 @@ fn only_another_approver_decides_and_the_call_passes_once() {
 }
 
 #[test]
-fn waiting_arguments_are_sealed_and_outlast_a_crash_and_a_new_key_but_no_erasure() {
-    let mut office = Office::of(1, "");
+fn pending_arguments_are_encrypted_and_survive_a_crash_and_rotation_but_not_erasure() {
+    let mut office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", "")])]);
     let (agent, value) = (
         office.agent("s", &json!({"a": always_asks()})),
@@ -99,8 +101,8 @@ fn waiting_arguments_are_sealed_and_outlast_a_crash_and_a_new_key_but_no_erasure
 }
 
 #[test]
-fn a_restore_keeps_tools_sums_and_roles_but_no_approval() {
-    let mut office = Office::of(1, "");
+fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
+    let mut office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
     let agent = office.agent(
         "s",
@@ -108,7 +110,7 @@ fn a_restore_keeps_tools_sums_and_roles_but_no_approval() {
     );
     agent.call("b", &json!({}));
     let id = request_in(&agent.call("a", &json!({})));
-    let give = format!("approval give {id} {}", office.person("bob", "approver").1);
+    let give = format!("approval give {id} {}", office.user("bob", "approver").1);
     office.run(&give, 0);
     let tools = office.json("server tools s");
     office.run("policy second-person always --break-glass test", 0);
@@ -132,7 +134,7 @@ fn a_restore_keeps_tools_sums_and_roles_but_no_approval() {
         "--dir",
         dir.to_str().unwrap(),
     ];
-    office.nodes[0] = Watched::start(dir.clone(), &restore, "");
+    office.nodes[0] = CapturedNode::start(dir.clone(), &restore, "");
     assert_has(&office.run(&give, 6), "no such approval request");
     assert_ne!(
         request_in(&agent.at(&office.nodes[0]).call("a", &json!({}))),
@@ -144,8 +146,8 @@ fn a_restore_keeps_tools_sums_and_roles_but_no_approval() {
 }
 
 #[test]
-fn an_approver_sees_the_call_and_not_its_spelling() {
-    let office = Office::of(1, "");
+fn an_approver_sees_normalized_arguments() {
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({"a": always_asks()}));
     let pad = " ".repeat(5000);
@@ -161,7 +163,7 @@ fn an_approver_sees_the_call_and_not_its_spelling() {
 
 #[test]
 fn every_denial_says_what_to_do_and_names_its_call() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let names = ["ask", "once", "read", "post", "small", "pay"];
     office.server("s", &[json!(names.map(|name| tool(name, "")))]);
     let when =
@@ -172,10 +174,7 @@ fn every_denial_says_what_to_do_and_names_its_call() {
     let tools = json!({"ask": always_asks(), "pay": {"limits": [amounts]},
         "once": {"limits": [limit]},
         "read": {"labels": ["public"]}, "post": when("seen.public"), "small": when("args.n")});
-    let (agent, bob) = (
-        office.agent("s", &tools),
-        office.person("bob", "approver").1,
-    );
+    let (agent, bob) = (office.agent("s", &tools), office.user("bob", "approver").1);
     agent.call("once", &json!({}));
     agent.call("read", &json!({}));
     for (name, arguments, advice) in [
@@ -209,7 +208,7 @@ fn every_denial_says_what_to_do_and_names_its_call() {
 
 #[test]
 fn an_approval_is_bound_to_passed_headers_and_outlasts_a_forgotten_session() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let flags = "s --pass-header X-Env --pass-header X-Api-Key --pass-header X-Request-Id";
     let server = office.server(flags, &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({"a": always_asks()})).in_session();
@@ -219,7 +218,7 @@ fn an_approval_is_bound_to_passed_headers_and_outlasts_a_forgotten_session() {
     };
     let (id, bob) = (
         request_in(&call("test", 1)),
-        office.person("bob", "approver").1,
+        office.user("bob", "approver").1,
     );
     let shown = office.run(&format!("approval show {id}"), 0).to_lowercase();
     assert_has(

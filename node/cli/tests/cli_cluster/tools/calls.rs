@@ -8,7 +8,9 @@ use tollbook_audit::commitment::commit;
 use tollbook_audit::dir::Records;
 use tollbook_audit::{hex, unhex};
 
-use super::office::{Agent, Office, always_asks, assert_has, eventually, request_in, tool};
+use super::fixture::{
+    Agent, ClusterFixture, always_asks, assert_has, eventually, request_in, tool,
+};
 use crate::console::openapi::assert_fits;
 use crate::node::{text, tollbook};
 use crate::web;
@@ -16,7 +18,7 @@ use crate::web;
 const IBAN: &str = "DE02-canary";
 
 /// Tools that need approval, are denied, and are allowed.
-fn bank(office: &Office) -> Agent {
+fn bank(office: &ClusterFixture) -> Agent {
     office.run("audit capture all", 0);
     let tools = ["pay", "close", "look"].map(|name| tool(name, ""));
     office.server("bank", &[json!(tools)]);
@@ -24,11 +26,11 @@ fn bank(office: &Office) -> Agent {
     office.agent("bank", &rules)
 }
 
-fn newest_call(office: &Office) -> String {
+fn newest_call(office: &ClusterFixture) -> String {
     office.last("intent")["call"].as_str().unwrap().to_owned()
 }
 
-fn readings(office: &Office) -> Vec<Value> {
+fn readings(office: &ClusterFixture) -> Vec<Value> {
     let mut all = office.records("access");
     all.retain(|record| record["action"] == "read_payloads");
     all
@@ -36,7 +38,7 @@ fn readings(office: &Office) -> Vec<Value> {
 
 /// Runs a command in the fixture's temporary directory, without pointing it at a node.
 #[track_caller]
-fn offline(office: &Office, line: &str, code: i32) -> String {
+fn offline(office: &ClusterFixture, line: &str, code: i32) -> String {
     let (mut command, home) = (tollbook(), office.home.path());
     command.current_dir(home).args(line.split(' '));
     let output = command.env("XDG_CACHE_HOME", home).output().unwrap();
@@ -46,9 +48,9 @@ fn offline(office: &Office, line: &str, code: i32) -> String {
 
 #[test]
 fn only_an_auditor_sees_the_arguments_of_an_approved_call_and_that_is_recorded() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let agent = bank(&office);
-    let [bob, ida] = [("bob", "approver"), ("ida", "auditor")].map(|(n, r)| office.person(n, r).1);
+    let [bob, ida] = [("bob", "approver"), ("ida", "auditor")].map(|(n, r)| office.user(n, r).1);
     let pay = || agent.call("pay", &json!({"amount": 12000, "iban": IBAN}));
     let (request, first) = (request_in(&pay()), newest_call(&office));
     let denied = office.run(&format!("approval approve {request} {ida}"), 5);
@@ -99,8 +101,8 @@ fn only_an_auditor_sees_the_arguments_of_an_approved_call_and_that_is_recorded()
 
 #[test]
 fn calls_are_listed_as_text_in_each_format_and_mistakes_are_named() {
-    let office = Office::of(1, "");
-    let (agent, (_, ida)) = (bank(&office), office.person("ida", "auditor"));
+    let office = ClusterFixture::of(1, "");
+    let (agent, (_, ida)) = (bank(&office), office.user("ida", "auditor"));
     agent.call("look", &json!({"note": "\u{1b}[2J\u{202e}"}));
     agent.call("=1+1", &json!({}));
     agent.call("close", &json!({}));
@@ -140,8 +142,8 @@ fn calls_are_listed_as_text_in_each_format_and_mistakes_are_named() {
 
 #[test]
 fn every_node_gives_an_auditor_payloads_that_open_their_commitments() {
-    let office = Office::of(3, "");
-    let (agent, (token, _)) = (bank(&office), office.person("ida", "auditor"));
+    let office = ClusterFixture::of(3, "");
+    let (agent, (token, _)) = (bank(&office), office.user("ida", "auditor"));
     agent.call("look", &json!({"iban": IBAN}));
     let commitments = office.last("intent")["commitments"].to_string();
     for node in 0..3 {
@@ -174,7 +176,7 @@ fn every_node_gives_an_auditor_payloads_that_open_their_commitments() {
 
 #[test]
 fn a_backup_is_searched_without_a_node_and_its_payloads_need_a_key() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     bank(&office).call("look", &json!({"iban": IBAN}));
     let (call, home) = (newest_call(&office), office.home.path());
     office.run(&format!("backup create {}/backup", home.display()), 0);
@@ -213,9 +215,9 @@ fn a_backup_is_searched_without_a_node_and_its_payloads_need_a_key() {
 
 #[test]
 fn an_auditor_signs_in_to_the_console_and_survives_a_restore() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let ((token, _), base) = (
-        office.person("ida", "auditor"),
+        office.user("ida", "auditor"),
         office.nodes[0].address("admin"),
     );
     let headers = format!("Origin: {base}\r\nContent-Type: application/json\r\n");

@@ -15,19 +15,21 @@ use tollbook_control::offline::restore::RestoreKey;
 use tollbook_control::payload::{Decryptor, PayloadOf};
 use tollbook_state::{State, StoredDayKey};
 
-use super::office::{Agent, Office, assert_has, content, events, eventually, result, tool, whole};
-use crate::watched::hits;
+use super::fixture::{
+    Agent, ClusterFixture, assert_has, content, events, eventually, result, tool, whole,
+};
+use crate::captured_node::hits;
 
 const ARGUMENT: &str = "cAn4ry/aRg+Qx81?zzWm30";
 const RESULT: &str = "cAn4ry/rEs+Lk55?ttHe72";
 
-pub(super) fn seal_key(office: &Office) -> RestoreKey {
+pub(super) fn seal_key(office: &ClusterFixture) -> RestoreKey {
     let file = office.nodes[0].dir.join("keys/seal.key");
     RestoreKey::Seal(Dir::seal_keys_at(&file).unwrap())
 }
 
 /// Takes a backup, and returns its state.
-pub(super) fn backed_up(office: &Office) -> State {
+pub(super) fn backed_up(office: &ClusterFixture) -> State {
     let folder = tempfile::tempdir_in(office.home.path()).unwrap().keep();
     let backup: PathBuf = folder.join("backup");
     office.json(&format!("backup create {}", backup.display()));
@@ -35,7 +37,7 @@ pub(super) fn backed_up(office: &Office) -> State {
 }
 
 /// Each payload in a node's files as `PATH VALUE`, or why it cannot be read.
-fn read_with(office: &Office, node: usize, decryptor: &Decryptor) -> Vec<String> {
+fn read_with(office: &ClusterFixture, node: usize, decryptor: &Decryptor) -> Vec<String> {
     let dir = &office.nodes[node].dir;
     let mut files = PayloadFiles::open(dir);
     let records = Records::open(dir, 0).unwrap().map(Result::unwrap);
@@ -54,12 +56,12 @@ fn read_with(office: &Office, node: usize, decryptor: &Decryptor) -> Vec<String>
     read.collect()
 }
 
-fn payloads(office: &Office) -> Vec<String> {
+fn payloads(office: &ClusterFixture) -> Vec<String> {
     let decryptor = seal_key(office).decryptor(&backed_up(office)).unwrap();
     read_with(office, 0, &decryptor)
 }
 
-fn agent_with(office: &Office, audit: &Value) -> Agent {
+fn agent_with(office: &ClusterFixture, audit: &Value) -> Agent {
     let agent = office.agent("s", &json!({}));
     let policy = json!({
         "version": "1", "default": "allow", "audit": audit, "tools": {"denied": {"deny": "No."}}
@@ -72,7 +74,7 @@ fn tools(names: &str) -> [Value; 1] {
     [names.split(' ').map(|name| tool(name, "")).collect()]
 }
 
-fn erase_today(office: &Office) {
+fn erase_today(office: &ClusterFixture) {
     let created = office.json("grant show s")["created"].clone();
     let day = created.as_str().unwrap();
     office.run(&format!("audit erase --grant s --day {day:.10}"), 0);
@@ -80,7 +82,7 @@ fn erase_today(office: &Office) {
 
 #[test]
 fn a_new_cluster_stores_the_exact_arguments_of_every_call_on_every_node() {
-    let office = Office::of(3, "");
+    let office = ClusterFixture::of(3, "");
     let setting = office.json("audit capture");
     assert_eq!(setting["level"], "arguments");
     assert_eq!(setting["retention_seconds"], 90 * 86_400);
@@ -115,7 +117,7 @@ fn a_new_cluster_stores_the_exact_arguments_of_every_call_on_every_node() {
 
 #[test]
 fn a_policy_overrides_the_setting_and_results_are_stored_as_the_server_sent_them() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.run("audit capture none", 0);
     let script = office.server("s", &tools("plain sealed keys"));
     let audit = json!({"tools": {"sealed": {"level": "sealed"}, "keys": {"level": "keys"}}});
@@ -141,8 +143,8 @@ fn a_policy_overrides_the_setting_and_results_are_stored_as_the_server_sent_them
 }
 
 #[test]
-fn what_cannot_be_stored_is_marked_or_denied() {
-    let office = Office::of(1, "");
+fn a_call_whose_payload_cannot_be_stored_is_marked_or_denied() {
+    let office = ClusterFixture::of(1, "");
     office.run("audit capture --limit 1KiB", 0);
     let script = office.server("s", &tools("a strict"));
     let agent = agent_with(&office, &json!({"tools": {"strict": {"required": true}}}));
@@ -162,14 +164,14 @@ fn what_cannot_be_stored_is_marked_or_denied() {
 
 #[test]
 fn the_setting_is_validated_and_a_shorter_retention_is_confirmed() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &tools("a"));
     office.run("audit capture --retention 30d --limit 4MiB", 0);
     let large = json!({"x": "x".repeat(3 << 20)});
     office.agent("s", &json!({})).call("a", &large);
     assert!(payloads(&office) == [format!("args {large}")]);
     assert_has(&office.run("audit capture --retention 7d", 2), "--yes");
-    let (token, reader) = (office.token(), office.person("rita", "reader").0);
+    let (token, reader) = (office.token(), office.user("rita", "reader").0);
     for body in [
         r#"{"level":"results"}"#,
         r#"{"limit_bytes":0}"#,
@@ -196,7 +198,7 @@ fn the_setting_is_validated_and_a_shorter_retention_is_confirmed() {
 /// `Refusal::NoPayloadKey`
 #[test]
 fn a_node_that_cannot_encrypt_forwards_nothing_that_must_be_captured() {
-    let mut office = Office::of(1, "");
+    let mut office = ClusterFixture::of(1, "");
     let script = office.server("s", &tools("a off"));
     let agent = agent_with(&office, &json!({"tools": {"off": {"capture": "none"}}}));
     office.nodes[0].kill();
@@ -210,7 +212,7 @@ fn a_node_that_cannot_encrypt_forwards_nothing_that_must_be_captured() {
 
 #[test]
 fn after_a_leak_new_payloads_have_a_new_secret_and_old_ones_stay_readable() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &tools("a"));
     let agent = office.agent("s", &json!({}));
     agent.call("a", &json!({"n": 1}));
@@ -229,7 +231,7 @@ fn after_a_leak_new_payloads_have_a_new_secret_and_old_ones_stay_readable() {
 
 #[test]
 fn no_payload_is_in_any_byte_that_is_written_and_erasure_leaves_no_key() {
-    let mut office = Office::of(3, "");
+    let mut office = ClusterFixture::of(3, "");
     office.run("audit capture all", 0);
     let script = office.server("s", &tools("a denied"));
     script.lock().answer = whole(&result(&content(RESULT)));
@@ -266,7 +268,7 @@ fn sealed_keys(state: &State) -> Vec<[u8; 32]> {
 
 #[test]
 fn an_erased_day_key_is_in_no_nodes_state() {
-    let office = Office::of(3, "");
+    let office = ClusterFixture::of(3, "");
     office.server("s", &tools("a"));
     office.agent("s", &json!({})).call("a", &json!({"n": 1}));
     let keys = sealed_keys(&backed_up(&office));
@@ -299,7 +301,7 @@ fn files_with(path: PathBuf, key: &Regex) -> Vec<PathBuf> {
 /// after a number of bytes.
 #[test]
 fn an_erased_day_key_leaves_the_raft_log_and_the_database() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &tools("a"));
     let other = office.server("t", &tools("a"));
     office.agent("s", &json!({})).call("a", &json!({"n": 1}));

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::office::{
-    Office, always_asks, assert_has, content, eventually, request_in, result, tool, whole,
+use super::fixture::{
+    ClusterFixture, always_asks, assert_has, content, eventually, request_in, result, tool, whole,
 };
 
 /// Lifts the limit on rejected requests, because most calls here are denied.
@@ -20,8 +20,8 @@ fn rounds(short: usize, full: usize) -> usize {
 }
 
 #[test]
-fn no_post_is_judged_without_the_result_before_it() {
-    let office = Office::of(3, UNLIMITED);
+fn every_node_counts_a_result_before_evaluating_the_next_call() {
+    let office = ClusterFixture::of(3, UNLIMITED);
     let issues = office.server("issues", &[json!([tool("get_issue", "")])]);
     issues.lock().answer = whole(&result(&content(&"word ".repeat(10_240))));
     let http = office.server("http", &[json!([tool("http_request.post", "")])]);
@@ -36,7 +36,7 @@ fn no_post_is_judged_without_the_result_before_it() {
     );
     assert!(!office.apply("http", &posting).contains("TB-POL-121"));
     let poster = office.agent("http", &posting);
-    let ((bob, _), rounds) = (office.person("bob", "approver"), rounds(30, 10_000));
+    let ((bob, _), rounds) = (office.user("bob", "approver"), rounds(30, 10_000));
     for round in 0..rounds {
         let reader = reader.at(&office.nodes[round % 3]);
         let poster = poster.at(&office.nodes[(round + 1 + round / 3 % 2) % 3]);
@@ -60,10 +60,10 @@ fn no_post_is_judged_without_the_result_before_it() {
 
 #[test]
 fn an_approved_call_passes_once_among_many_clients() {
-    let mut office = Office::of(3, UNLIMITED);
+    let mut office = ClusterFixture::of(3, UNLIMITED);
     let server = office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({"a": always_asks()}));
-    let ((bob, _), rounds) = (office.person("bob", "approver"), rounds(5, 1_000));
+    let ((bob, _), rounds) = (office.user("bob", "approver"), rounds(5, 1_000));
     let mut heard = BTreeMap::new();
     for round in 0..rounds {
         let agents = Vec::from_iter(office.nodes.iter().map(|node| agent.at(node)));

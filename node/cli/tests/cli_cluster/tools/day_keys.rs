@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use tollbook_audit::commitment::Openings;
 use tollbook_audit::hex;
 use tollbook_control::dir::Dir;
-use tollbook_control::offline::local_store::{Alone, storage};
+use tollbook_control::offline::local_store::{OfflineCluster, storage};
 use tollbook_state::command::{
     AdminCommand, Command, DayKey, Genesis, GrantId, GrantPut, ServerId, TokenHash, USER_IDS,
 };
 
 use super::capture::{backed_up, seal_key};
-use super::office::{Agent, Office, assert_has, eventually, tool};
-use crate::watched::Watched;
+use super::fixture::{Agent, ClusterFixture, assert_has, eventually, tool};
+use crate::captured_node::CapturedNode;
 
 const KEY: DayKey = DayKey(*b"a day key that must stay secret!");
 /// 2024-10-04, and the ID of a call on that day.
@@ -25,7 +25,9 @@ const CALL: &str = "019254d3-8000-7000-8000-000000000000";
 fn commit_offline(dir: &Dir, commands: &[Command]) {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let (config, store) = (dir.config().unwrap(), storage(dir).unwrap());
-        let alone = Alone::start(dir, &config, store, |_| ()).await.unwrap();
+        let alone = OfflineCluster::start(dir, &config, store, |_| ())
+            .await
+            .unwrap();
         // One entry each, because a command may need the version that the one before sets.
         for command in commands.chunks(1) {
             alone.commit(command).await.unwrap();
@@ -35,8 +37,8 @@ fn commit_offline(dir: &Dir, commands: &[Command]) {
 }
 
 /// A node whose grant `s` has plaintext keys for three past days, as an earlier release left them.
-fn with_past_keys() -> (Office, Agent, GrantId) {
-    let mut office = Office::of(1, "");
+fn with_past_keys() -> (ClusterFixture, Agent, GrantId) {
+    let mut office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     let id = office.json("grant show s")["id"].clone();
@@ -54,7 +56,7 @@ fn with_past_keys() -> (Office, Agent, GrantId) {
     (office, agent, grant)
 }
 
-fn opening(office: &Office) -> Value {
+fn opening(office: &ClusterFixture) -> Value {
     let asked = json!({"grant": "s", "call": CALL, "path": "args"}).to_string();
     let answer = office.api(0, &office.token(), "POST audit/openings", &asked);
     answer.body.parse::<Value>().unwrap()["opening"].clone()
@@ -75,9 +77,9 @@ fn past_keys_are_sealed_read_from_disk_and_restored_only_with_a_key() {
 
     let key = format!("--seal-key={}/keys/seal.key", office.nodes[0].dir.display());
     let restore = ["backup", "restore", &backup, "--grants=keep", &key];
-    office.nodes[0] = Watched::start(office.home.path().join("with"), &restore, "");
+    office.nodes[0] = CapturedNode::start(office.home.path().join("with"), &restore, "");
     assert_eq!(opening(&office), expected);
-    office.nodes[0] = Watched::start(office.home.path().join("without"), &restore[..4], "");
+    office.nodes[0] = CapturedNode::start(office.home.path().join("without"), &restore[..4], "");
     assert_eq!(opening(&office), Value::Null);
     let said = fs::read_to_string(office.nodes[0].dir.with_extension("said")).unwrap();
     assert_has(&said, "day keys were not restored (3)");
@@ -141,7 +143,7 @@ fn log_with_a_rename(dir: &Dir) -> Vec<Command> {
 
 #[test]
 fn after_an_upgrade_a_hold_covers_a_grant_that_was_revoked_under_a_former_name() {
-    let mut office = Office::of(1, "");
+    let mut office = ClusterFixture::of(1, "");
     office.nodes[0].kill();
     fs::remove_dir_all(&office.nodes[0].dir).unwrap();
     office.run("init --listen 127.0.0.1:0 --admin 127.0.0.1:0", 0);
@@ -163,10 +165,10 @@ fn an_erasure_neither_reaches_nor_hides_another_holder_of_a_name() {
     office.run("user rename ann anna", 0);
     office.run("grant revoke s", 0);
     office.agent("s", &json!({})).call("a", &json!({"n": 1}));
-    assert_has(
-        &office.run("audit erase --grant s --to today", 2),
-        "several users",
-    );
+    for period in ["--to today", "--day today"] {
+        let refused = office.run(&format!("audit erase --grant s {period}"), 2);
+        assert_has(&refused, "several users");
+    }
     let other = office.json("user show ann")["id"].clone();
     let erased = office.json("audit erase --user anna --to today");
     assert_eq!(erased["records"].as_array().unwrap().len(), 3);
@@ -210,7 +212,7 @@ fn erasing_a_users_period_is_one_request_and_a_shared_name_needs_the_id() {
         &format!("{id} (now `anna`)"),
     );
 
-    let [author, approver] = ["bob", "cat"].map(|name| office.person(name, "administrator").1);
+    let [author, approver] = ["bob", "cat"].map(|name| office.user(name, "administrator").1);
     office.run("two-person everything", 0);
     let said = office.run(
         &format!("audit erase --user {id} --from 2024-10-04 {author}"),

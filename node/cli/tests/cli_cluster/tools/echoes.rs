@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use super::office::{Office, assert_has, content, events, result, tool, whole};
-use crate::watched::hits;
+use super::fixture::{ClusterFixture, assert_has, content, events, result, tool, whole};
+use crate::captured_node::hits;
 use crate::web;
 
 const KEY: &str = "c4nary/Zk20+qpW81";
 
 #[test]
 fn a_credential_that_a_server_repeats_is_removed_everywhere() {
-    let mut office = Office::of(1, "");
+    let mut office = ClusterFixture::of(1, "");
     let set = ["credential", "set", "key", "--from", "env:VALUE"];
     assert!(office.nodes[0].run_with(&set, KEY).status.success());
     let tools = [json!([tool("a", &format!("Uses the key {KEY}."))])];

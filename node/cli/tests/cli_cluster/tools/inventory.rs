@@ -6,10 +6,12 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use super::office::{Agent, Office, always_asks, assert_has, eventually, request_in, tool};
+use super::fixture::{
+    Agent, ClusterFixture, always_asks, assert_has, eventually, request_in, tool,
+};
 use crate::web;
 
-impl Office {
+impl ClusterFixture {
     /// Each tool's name, state and kinds of findings.
     fn states(&self, server: &str) -> Vec<String> {
         let listed = self.json(&format!("server tools {server}"));
@@ -37,8 +39,8 @@ impl Office {
 }
 
 #[test]
-fn a_changed_word_holds_a_tool_until_somebody_accepts_what_was_shown() {
-    let office = Office::of(1, "");
+fn a_changed_tool_is_quarantined_until_the_shown_definition_is_accepted() {
+    let office = ClusterFixture::of(1, "");
     let server = office.server(
         "s",
         &[json!([tool("a", "Reads a file.")]), json!([tool("b", "")])],
@@ -75,8 +77,8 @@ fn a_changed_word_holds_a_tool_until_somebody_accepts_what_was_shown() {
 }
 
 #[test]
-fn a_change_is_found_without_a_list_and_text_keeps_the_old_word() {
-    let office = Office::of(1, "\n[deadlines]\ntools = \"1s\"\n");
+fn polling_finds_a_change_and_text_mode_keeps_the_old_description() {
+    let office = ClusterFixture::of(1, "\n[deadlines]\ntools = \"1s\"\n");
     for (mode, state, shown) in [
         ("hold", "changed", "[]"),
         ("text", "reworded", "Old word"),
@@ -104,7 +106,7 @@ fn a_change_is_found_without_a_list_and_text_keeps_the_old_word() {
 
 #[test]
 fn a_first_list_is_accepted_but_for_its_findings() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server(
         "mail",
         &[json!([tool("send_mail", ""), tool("search", "")])],
@@ -156,7 +158,7 @@ fn a_first_list_is_accepted_but_for_its_findings() {
 
 #[test]
 fn where_each_owner_has_a_credential_only_changed_tools_are_held() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.run("credential set key --owner ann --from env:VALUE", 0);
     let server = office.server("s --header X-Key:own:key", &[json!([tool("a", "")])]);
     assert!(office.states("s").is_empty());
@@ -168,8 +170,8 @@ fn where_each_owner_has_a_credential_only_changed_tools_are_held() {
 }
 
 #[test]
-fn huge_lists_leave_in_force_what_was_accepted() {
-    let office = Office::of(1, "");
+fn huge_lists_leave_accepted_tools_usable() {
+    let office = ClusterFixture::of(1, "");
     let server = office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     server.lock().pages[0] = (0..10_000).map(|n| tool(&format!("t{n}"), "")).collect();
@@ -189,7 +191,7 @@ fn huge_lists_leave_in_force_what_was_accepted() {
 
 #[test]
 fn a_schema_denial_tells_the_agent_the_key_of_a_map_and_does_not_record_it() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let schema =
         json!({"properties": {"grades": {"additionalProperties": {"required": ["mark"]}}}});
     let _server = office.server("s", &[json!([{"name": "a", "inputSchema": schema}])]);
@@ -208,7 +210,7 @@ fn a_schema_denial_tells_the_agent_the_key_of_a_map_and_does_not_record_it() {
 
 #[test]
 fn arguments_fit_the_accepted_schema_and_its_headers() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let schema = json!({"properties": {"n": {"maximum": 50, "x-mcp-header": "N"}}});
     let server = office.server(
         "s",
@@ -247,7 +249,7 @@ fn arguments_fit_the_accepted_schema_and_its_headers() {
 
 #[test]
 fn a_policy_decides_on_a_name_that_it_has_and_the_server_does_not_list() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let server = office.server("s", &[json!([tool("a", "")])]);
     let tools = json!({"old": {"only": ["n"]}, "asks": always_asks(), "later": {}});
     let agent = office.agent("s", &tools);
@@ -257,7 +259,7 @@ fn a_policy_decides_on_a_name_that_it_has_and_the_server_does_not_list() {
         assert_eq!(office.last("intent")["rule"], rule);
     }
     let request = request_in(&agent.call("asks", &json!({})));
-    let (_, bob) = office.person("bob", "approver");
+    let (_, bob) = office.user("bob", "approver");
     office.run(&format!("approval give {request} {bob}"), 0);
     assert_has(&agent.call("asks", &json!({})), r#""ran""#);
     server.lock().pages[0] = json!([tool("a", ""), tool("later", "")]);
@@ -267,12 +269,12 @@ fn a_policy_decides_on_a_name_that_it_has_and_the_server_does_not_list() {
 }
 
 #[test]
-fn another_order_is_the_same_definition_whether_it_is_accepted_or_waits() {
+fn a_reordered_definition_is_unchanged_whether_accepted_or_quarantined() {
     let search = |about: &str, fields: &str| {
         let schema = json!({"properties": {"fields": {"default": fields}}});
         json!([{"name": "a", "description": about, "inputSchema": schema}])
     };
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let server = office.server("s", &[search("Old", "x,y,z")]);
     let agent = office.agent("s", &json!({}));
     let list = |about, fields| {
@@ -294,7 +296,7 @@ fn another_order_is_the_same_definition_whether_it_is_accepted_or_waits() {
 
 #[test]
 fn a_server_that_gives_no_list_is_reported_with_the_cause() {
-    let office = Office::of(1, "\n[programs]\nmode = \"unconfined\"\n");
+    let office = ClusterFixture::of(1, "\n[programs]\nmode = \"unconfined\"\n");
     let script = office.file("dies.sh", &"echo \"the key $KEY is wrong\" >&2; exit 7");
     let http = |status, body: &'static str| {
         let url = web::serve(move |_| web::response(status, "", body));
@@ -323,7 +325,7 @@ fn a_server_that_gives_no_list_is_reported_with_the_cause() {
     assert!(!office.run("server show s", 0).contains("warning"));
 }
 
-impl Office {
+impl ClusterFixture {
     /// An agent of another user, under the policy that is named like the server.
     fn agent_of(&self, owner: &str, server: &str, like: &Agent) -> Agent {
         let grant = self.json(&format!(
@@ -340,7 +342,7 @@ impl Office {
 
 #[test]
 fn each_user_keeps_the_definition_that_the_server_lists_to_them() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     for owner in ["ann", "bob"] {
         office.run(
             &format!("credential set key --owner {owner} --from env:VALUE"),
@@ -382,7 +384,7 @@ fn each_user_keeps_the_definition_that_the_server_lists_to_them() {
 
 #[test]
 fn a_new_tool_goes_on_waiting_when_another_list_lacks_it() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let server = office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     for page in [
@@ -399,7 +401,7 @@ fn a_new_tool_goes_on_waiting_when_another_list_lacks_it() {
 
 #[test]
 fn a_definition_that_only_one_client_gets_takes_the_tool_from_no_other() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let url = web::serve(|request| {
         let asked: Value = serde_json::from_str(&request.body).unwrap_or_default();
         let is_old = request.head.contains("2025-03-26");

@@ -3,13 +3,13 @@
 
 use serde_json::{Value, json};
 
-use super::office::{Office, assert_has, tool};
+use super::fixture::{ClusterFixture, assert_has, tool};
 
 const FORGED: &str = "x\u{1b}[1A\u{9b}2K\u{202e}\u{200b}\n     99  made up";
 
 #[test]
 fn an_agent_cannot_forge_lines_in_any_output() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s --on-change note", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     agent.call(FORGED, &json!({}));
@@ -34,7 +34,7 @@ fn an_agent_cannot_forge_lines_in_any_output() {
 
 #[test]
 fn a_new_user_name_has_no_invisible_character() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", "")])]);
     for command in [
         "admin add b\u{200b}ob --role reader",
@@ -47,7 +47,7 @@ fn a_new_user_name_has_no_invisible_character() {
 
 #[test]
 fn commands_find_a_user_by_any_spelling() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({"a": {"labels": ["public"]}}));
     assert_has(&agent.call("a", &json!({})), "ran");
@@ -59,7 +59,7 @@ fn commands_find_a_user_by_any_spelling() {
 
 #[test]
 fn files_with_a_former_name_leave_the_renamed_users_grant_alone() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     office.server("s", &[json!([])]);
     office.agent("s", &json!({}));
     let grant = json!({"server": "s", "policy": "s", "owner": "ann"});

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::office::{
-    Agent, Office, assert_has, content, events, eventually, message_in, result, tool, whole,
+use super::fixture::{
+    Agent, ClusterFixture, assert_has, content, events, eventually, message_in, result, tool, whole,
 };
-use crate::watched::hits;
+use crate::captured_node::hits;
 use crate::web;
 
 const SECRET: &str = concat!("AKIA", "PLANTED0SECRET07");
@@ -20,8 +20,8 @@ fn rules(of: &str, action: &str) -> Value {
 }
 
 #[test]
-fn a_planted_secret_arrives_by_no_way() {
-    let mut office = Office::of(1, "\n[http]\nrecord_in_answers = true\n");
+fn a_planted_secret_is_filtered_on_every_route() {
+    let mut office = ClusterFixture::of(1, "\n[http]\nrecord_in_answers = true\n");
     for (action, mark) in [("redact", "[redacted]"), ("withhold", "[RESULT WITHHELD]")] {
         let server = office.server(action, &[json!([tool("a", "")])]);
         let agent = office.agent(action, &rules("a", action)).in_session();
@@ -87,8 +87,8 @@ fn a_planted_secret_arrives_by_no_way() {
 }
 
 #[test]
-fn the_book_commits_to_what_came_and_to_what_was_delivered() {
-    let office = Office::of(1, "");
+fn the_audit_log_commits_to_the_original_and_the_delivered_response() {
+    let office = ClusterFixture::of(1, "");
     let server = office.server("s", &[json!([tool("a", "")])]);
     let (agent, came) = (
         office.agent("s", &rules("a", "redact")),
@@ -127,7 +127,7 @@ fn the_book_commits_to_what_came_and_to_what_was_delivered() {
 
 #[test]
 fn a_redacted_result_fits_its_listed_schema_and_the_protocol() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let with_output = |name| {
         let mut tool = tool(name, "");
         let email = json!({"type": "string", "format": "email"});
@@ -152,7 +152,7 @@ fn a_redacted_result_fits_its_listed_schema_and_the_protocol() {
 
 #[test]
 fn an_agent_is_told_that_text_was_removed() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let server = office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &rules("*", "redact"));
     let message = json!({"role": "user", "content": {"type": "text", "text": SECRET}});

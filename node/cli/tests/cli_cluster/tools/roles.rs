@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::office::{Office, always_asks, assert_has, eventually, request_in, tool};
+use super::fixture::{ClusterFixture, always_asks, assert_has, eventually, request_in, tool};
 use crate::console::openapi::operations;
 use crate::web;
 
@@ -32,10 +32,10 @@ const ALSO_FOR_BACKUP: [&str; 5] = [
 
 #[test]
 fn each_route_takes_only_the_roles_that_have_its_permission() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let name = regex::Regex::new(r"\{\w+\}").unwrap();
     for (role, routes) in ROLES {
-        let (mut token, _) = office.person(role, role);
+        let (mut token, _) = office.user(role, role);
         for (method, path, operation) in operations() {
             let Some(needs) = operation["x-role"].as_str() else {
                 continue;
@@ -71,9 +71,9 @@ fn each_route_takes_only_the_roles_that_have_its_permission() {
 
 #[test]
 fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
-    let office = Office::of(3, "");
+    let office = ClusterFixture::of(3, "");
     for end in ["admin remove", "owner remove", "admin rotate"] {
-        let (token, _) = office.person("bob", "reader");
+        let (token, _) = office.user("bob", "reader");
         assert_has(
             &office.run("admin add Bob --role administrator", 6),
             "already",
@@ -96,7 +96,7 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
             .unwrap();
         stream.read_to_end(&mut Vec::new()).unwrap();
     }
-    let (token, _) = office.person("eve", "monitor --expires 1s");
+    let (token, _) = office.user("eve", "monitor --expires 1s");
     eventually(|| {
         office
             .api(0, &token, "GET status", "")
@@ -108,8 +108,8 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
 
 #[test]
 fn a_changed_role_keeps_its_token_and_backup_and_monitor_do_their_jobs() {
-    let office = Office::of(1, "");
-    let (_, cron) = office.person("cron", "backup");
+    let office = ClusterFixture::of(1, "");
+    let (_, cron) = office.user("cron", "backup");
     let folder = office.home.path().join("backup");
     office.run(&format!("backup create {} {cron}", folder.display()), 0);
     office.run(&format!("cluster status {cron}"), 5);
@@ -120,13 +120,13 @@ fn a_changed_role_keeps_its_token_and_backup_and_monitor_do_their_jobs() {
 
 #[test]
 fn an_approver_for_one_server_neither_sees_nor_approves_the_calls_of_another() {
-    let office = Office::of(1, "");
+    let office = ClusterFixture::of(1, "");
     let [near, far] = ["near", "far"].map(|name| {
         office.server(name, &[json!([tool("a", "")])]);
         let agent = office.agent(name, &json!({"a": always_asks()}));
         request_in(&agent.call("a", &json!({})))
     });
-    let (_, bob) = office.person("bob", "approver --server near");
+    let (_, bob) = office.user("bob", "approver --server near");
     for command in ["show", "approve", "reject --reason=no"] {
         office.run(&format!("approval {command} {far} {bob}"), 5);
     }

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::StaffRole;
-use super::words::RoleWord;
+use super::enum_schemas::RoleWord;
 
 /// The response header that marks a [`PendingChange`]. Its value is the request's ID.
 pub const PENDING_HEADER: &str = "tollbook-pending";

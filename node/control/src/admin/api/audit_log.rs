@@ -100,16 +100,18 @@ pub struct RecordPage {
 
 /// The audit log files that a verifier needs from a node.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct BookFiles {
+#[schemars(rename = "BookFiles")]
+pub struct AuditLogFiles {
     /// The node's copy of the trust file. An outside auditor must not rely on it.
     pub trust: String,
     /// The segments, the newest signed checkpoints and, if the audit log was pruned, the tiles.
-    pub files: Vec<BookFile>,
+    pub files: Vec<AuditLogFile>,
 }
 
 /// One file of the audit log.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct BookFile {
+#[schemars(rename = "BookFile")]
+pub struct AuditLogFile {
     /// The path, relative to `log/`.
     pub path: String,
     /// The size in bytes.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{BookReach, SyncTimes};
+use super::{AuditLogReach, SyncTimes};
 
 /// The cluster, as the responding node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -52,7 +52,8 @@ pub struct ClusterNode {
     /// The sync latency of its log; null before the first sync.
     pub sync: Option<SyncTimes>,
     /// How much of the audit log it has.
-    pub book: Option<BookReach>,
+    #[serde(rename = "book")]
+    pub audit_log: Option<AuditLogReach>,
     /// When its peer certificate expires.
     pub certificate_expires: Option<String>,
     /// Its in-flight calls.

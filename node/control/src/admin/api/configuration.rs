@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use super::words::{OnChangeWord, RoleWord, SecondPersonWord};
-use super::{DestinationConfig, GrantBinding, OnChange, SecondPerson, StaffRole, Transport};
+use super::enum_schemas::{OnChangeWord, RoleWord, TwoPersonWord};
+use super::{DestinationConfig, GrantBinding, OnChange, StaffRole, Transport, TwoPersonMode};
 
 /// A cluster's configuration. Objects are identified by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -194,8 +194,8 @@ pub struct RoleConfig {
 pub struct SettingsConfig {
     /// Which changes need two-person approval.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<SecondPersonWord>")]
-    pub two_person: Option<SecondPerson>,
+    #[schemars(with = "Option<TwoPersonWord>")]
+    pub two_person: Option<TwoPersonMode>,
     /// Payload capture.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capture: Option<CaptureConfig>,

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Finding, Grant, SecondPerson, StaffRole};
+use super::{Finding, Grant, StaffRole, TwoPersonMode};
 
 /// A request for a session, with a token or a code.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -31,7 +31,8 @@ impl std::fmt::Debug for SessionNew {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SignInWays {
     /// The URL of the SSO listener, if the node has one.
-    pub people: Option<String>,
+    #[serde(rename = "people")]
+    pub sso: Option<String>,
     /// Whether an identity provider is configured.
     pub has_provider: bool,
 }
@@ -55,10 +56,11 @@ pub struct Me {
     /// The caller's name in audit records.
     pub name: String,
     /// The caller's role.
-    #[schemars(with = "super::words::RoleWord")]
+    #[schemars(with = "super::enum_schemas::RoleWord")]
     pub role: StaffRole,
     /// False for a data directory's `admin.token`, which cannot approve.
-    pub is_person: bool,
+    #[serde(rename = "is_person")]
+    pub is_user: bool,
     /// True under `tollbook dev`, where administrators read payloads and `admin.token` can approve
     /// calls.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -101,10 +103,11 @@ pub struct PolicyDifference {
 /// A request to set which policy changes need two-person approval.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct SecondPersonNew {
+#[schemars(rename = "SecondPersonNew")]
+pub struct TwoPersonNew {
     /// The new setting.
-    #[schemars(with = "super::words::SecondPersonWord")]
-    pub setting: SecondPerson,
+    #[schemars(with = "super::enum_schemas::TwoPersonWord")]
+    pub setting: TwoPersonMode,
     /// The reason for changing the setting without approval; only with a data directory's
     /// `admin.token`.
     pub break_glass: Option<String>,
@@ -112,10 +115,11 @@ pub struct SecondPersonNew {
 
 /// Which policy changes need two-person approval.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct SecondPersonSetting {
+#[schemars(rename = "SecondPersonSetting")]
+pub struct TwoPersonSetting {
     /// The active setting.
-    #[schemars(with = "super::words::SecondPersonWord")]
-    pub setting: SecondPerson,
+    #[schemars(with = "super::enum_schemas::TwoPersonWord")]
+    pub setting: TwoPersonMode,
     /// The number of users who may approve.
     pub approvers: usize,
     /// When break-glass access was last used to change it.

@@ -80,7 +80,7 @@ pub struct Owner {
     pub seen: std::collections::BTreeMap<String, u64>,
     /// The user's admin role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<super::words::RoleWord>")]
+    #[schemars(with = "Option<super::enum_schemas::RoleWord>")]
     pub role: Option<super::StaffRole>,
     /// Null if the user has never signed in and was not removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use tollbook_state::command::{DestinationKind, EventFormat, NotificationKind};
 
-use super::words::{DestinationKindWord, EventFormatWord, NotificationKindWord};
+use super::enum_schemas::{DestinationKindWord, EventFormatWord, NotificationKindWord};
 
 /// Where audit events, notifications or checkpoints are sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

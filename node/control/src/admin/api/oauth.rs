@@ -11,7 +11,8 @@ pub type NotRevoked = BTreeMap<String, usize>;
 
 /// The active SSO rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct RulesInForce {
+#[schemars(rename = "RulesInForce")]
+pub struct ActiveSsoRules {
     /// 1 for the first rules; every change adds 1.
     pub revision: u64,
     /// The gateway's redirect URI, to register at the identity provider.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{HeaderReference, OAuthConnection, OnChange, Program, Transport};
+use super::{HeaderReference, OAuthConnection, OnChange, StdioOptions, Transport};
 
 /// An upstream server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -17,7 +17,8 @@ pub struct Server {
     pub url: Option<String>,
     /// The stdio server that each node runs; null for an HTTP server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub program: Option<Program>,
+    #[serde(rename = "program")]
+    pub stdio: Option<StdioOptions>,
     /// The URL to configure in clients.
     pub endpoint: String,
     /// The same with the name in place of the UUID, which is equal in every cluster.
@@ -51,7 +52,7 @@ pub struct Server {
     pub client_certificate: Option<String>,
     /// What happens when its tools change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<super::words::OnChangeWord>")]
+    #[schemars(with = "Option<super::enum_schemas::OnChangeWord>")]
     pub on_change: Option<OnChange>,
     /// The number of tools in its inventory.
     #[serde(default)]

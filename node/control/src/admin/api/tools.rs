@@ -16,7 +16,7 @@ pub struct ServerTools {
     /// The server's name.
     pub server: String,
     /// What happens when its tools change.
-    #[schemars(with = "super::words::OnChangeWord")]
+    #[schemars(with = "super::enum_schemas::OnChangeWord")]
     pub on_change: OnChange,
     /// The hash of this list, which is required to accept it.
     pub hash: String,
@@ -94,9 +94,10 @@ pub struct Acceptance {
 #[serde(deny_unknown_fields)]
 pub struct RoleNew {
     /// The user's name, the same as for an owner of grants.
-    pub person: String,
+    #[serde(rename = "person")]
+    pub user: String,
     /// The role.
-    #[schemars(with = "super::words::RoleWord")]
+    #[schemars(with = "super::enum_schemas::RoleWord")]
     pub role: StaffRole,
     /// As for a grant; 90 days if absent.
     pub expires: Option<String>,
@@ -123,9 +124,10 @@ pub struct RoleRotation {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RoleHolder {
     /// The user's name.
-    pub person: String,
+    #[serde(rename = "person")]
+    pub user: String,
     /// The role.
-    #[schemars(with = "super::words::RoleWord")]
+    #[schemars(with = "super::enum_schemas::RoleWord")]
     pub role: StaffRole,
     /// The only servers whose calls an approver decides on; empty for no limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -142,7 +144,7 @@ pub struct RoleHolder {
 
 impl std::fmt::Debug for RoleHolder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "RoleHolder({:?}, ..)", self.person)
+        write!(f, "RoleHolder({:?}, ..)", self.user)
     }
 }
 
@@ -166,7 +168,8 @@ pub struct AskedCall {
     /// The rules that require approval, each with its message; none once the policy has changed.
     pub rules: Vec<String>,
     /// The number of approvers required.
-    pub people: u8,
+    #[serde(rename = "people")]
+    pub approver_count: u8,
     /// The users who have approved.
     pub approvers: Vec<String>,
     /// When the call was first attempted.

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spellings_of_one_call_are_shown_alike() {
+    fn equivalent_json_is_rendered_identically() {
         for (written, shown) in [
             (
                 r#"{ "\u0074o" : "\u0065ve\/\n",  "a":[ ] }"#,

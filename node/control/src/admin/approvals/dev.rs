@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use tollbook_state::command::{SecondPerson, Staff, StaffRole};
-use tollbook_state::{ApprovalRequest, NotDecided};
+use tollbook_state::command::{RoleAssignment, StaffRole, TwoPersonMode};
+use tollbook_state::{ApprovalFailure, ApprovalRequest};
 
-use crate::admin::Plane;
+use crate::admin::AdminContext;
 use crate::admin::operations::roles;
-use crate::admin::problem::{self, AdminRefusal};
+use crate::admin::problem::{self, AdminApiError};
 use crate::times::after;
 
 /// The placeholder user's name in the audit log.
@@ -21,27 +21,27 @@ const ROLE_OUTLASTS_REQUEST: Duration = Duration::from_hours(24);
 
 /// Gives [`APPROVER`] the role that it needs to decide on this request.
 pub(super) async fn assign_role(
-    plane: &Plane,
+    context: &AdminContext,
     request: &ApprovalRequest,
-) -> Result<(), AdminRefusal> {
-    let assign = plane.replica.read(|state| {
-        let old = state.staff_member(APPROVER);
+) -> Result<(), AdminApiError> {
+    let assign = context.replica.read(|state| {
+        let old = state.role_assignment_of(APPROVER);
         let is_real_user = old.is_some_and(|old| roles::is_usable(old.token));
-        if is_real_user || state.second_person() == SecondPerson::Everything {
-            return Err(AdminRefusal::NotDecided(NotDecided::NoRole));
+        if is_real_user || state.two_person() == TwoPersonMode::Everything {
+            return Err(AdminApiError::NotDecided(ApprovalFailure::NoRole));
         }
         let grant = state.grant(&request.grant);
         let server = grant.and_then(|grant| state.server(&grant.server));
         let mut servers = state.role_servers(APPROVER).to_vec();
-        servers.push(server.ok_or(AdminRefusal::RequestUnknown)?.name.clone());
+        servers.push(server.ok_or(AdminApiError::RequestUnknown)?.name.clone());
         let expires = after(request.until, ROLE_OUTLASTS_REQUEST);
-        let staff = Staff {
-            person: APPROVER.to_owned(),
+        let staff = RoleAssignment {
+            user: APPROVER.to_owned(),
             role: StaffRole::Approver,
             token: roles::no_token()?,
             expires: old.map_or(expires, |old| old.expires.max(expires)),
         };
         roles::assign(state, APPROVER, staff, servers)
     })?;
-    problem::done(plane.replica.commit(&assign).await?)
+    problem::done(context.replica.commit(&assign).await?)
 }

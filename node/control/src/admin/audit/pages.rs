@@ -11,12 +11,12 @@ use http::StatusCode;
 use tollbook_audit::Micros;
 use tollbook_audit::dir::Records;
 
-use super::{Filter, RecordsWanted, note_reading, push_line};
-use crate::admin::Plane;
+use super::{Filter, RecordQueryParams, push_line, record_read_access};
+use crate::admin::AdminContext;
 use crate::admin::api::RecordPage;
 use crate::admin::guard::Actor;
-use crate::admin::problem::AdminRefusal;
-use crate::admin::respond::{self, Queried};
+use crate::admin::problem::AdminApiError;
+use crate::admin::respond::{self, QueryParams};
 
 const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 500;
@@ -25,26 +25,26 @@ const STEP_RECORDS: u64 = 2000;
 const STEPS_MAX: usize = 50;
 
 pub(in crate::admin) async fn page(
-    State(plane): State<Arc<Plane>>,
+    State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,
-    Queried(asked): Queried<RecordsWanted>,
-) -> Result<Response, AdminRefusal> {
+    QueryParams(asked): QueryParams<RecordQueryParams>,
+) -> Result<Response, AdminApiError> {
     let limit = asked.limit.unwrap_or(LIMIT);
     if asked.follow || asked.last.is_some() || !(1..=LIMIT_MAX).contains(&limit) {
-        return Err(AdminRefusal::Query {
+        return Err(AdminApiError::Query {
             reason: "`limit` must be 1 to 500, and `follow` and `last` are not allowed".to_owned(),
         });
     }
-    let permit = Arc::clone(&plane.readers)
+    let permit = Arc::clone(&context.readers)
         .try_acquire_owned()
-        .map_err(|_| AdminRefusal::ReadersBusy)?;
-    let (filter, size) = Filter::of(&plane, asked).await?;
-    note_reading(&plane, &admin, query.unwrap_or_default()).await;
-    let held = plane.book.cluster.reach().borrow().from;
+        .map_err(|_| AdminApiError::ReadersBusy)?;
+    let (filter, size) = Filter::of(&context, asked).await?;
+    record_read_access(&context, &admin, query.unwrap_or_default()).await;
+    let held = context.audit_log.cluster.reach().borrow().from;
     let page = respond::blocking(move || {
         let _permit = permit;
-        read(&plane.identity.dir.log(), &filter, (held, size), limit)
+        read(&context.identity.dir.log(), &filter, (held, size), limit)
     });
     respond::object(
         StatusCode::OK,

@@ -13,7 +13,7 @@ use tollbook_audit::hex;
 use tollbook_state::command::{
     AdminCommand, CaptureSetting, Command, ConsoleCommand, ExportCommand, GrantId, GrantPut,
     GrantRotate, LegalHold, Micros, OAuthCommand, OnChange, PartCommand, ProposedChange,
-    SenderCommand, ServerId, Staff, ToolCommand, ToolHashes, Upstream, VaultCommand,
+    RoleAssignment, SenderCommand, ServerId, ToolCommand, ToolHashes, Upstream, VaultCommand,
 };
 use tollbook_state::{Account, Grant, State};
 
@@ -65,7 +65,7 @@ pub(in crate::admin) fn plan(state: &State, commands: &[Command]) -> Vec<PlanIte
 /// The field of a server's definition that a plan would not show in full, if there is one.
 pub(in crate::admin) fn hidden_field(upstream: &Upstream) -> Option<String> {
     let mut config = export::server(upstream, OnChange::Hold);
-    let variables = if let Upstream::Program { environment, .. } = upstream {
+    let variables = if let Upstream::Stdio { environment, .. } = upstream {
         environment.len()
     } else {
         0
@@ -168,7 +168,7 @@ impl Describer<'_> {
         Some(match command {
             ConsoleCommand::Propose(_, ProposedChange::Policy(put), _) => self.policies.put(put),
             ConsoleCommand::Propose(_, ProposedChange::Setting(_, new), _) => {
-                let old = self.state.second_person();
+                let old = self.state.two_person();
                 let details = vec![format!("{} -> {}", old.name(), new.name())];
                 PlanItem {
                     widens: *new < old,
@@ -184,19 +184,19 @@ impl Describer<'_> {
     fn tools(&self, command: &ToolCommand) -> PlanItem {
         match command {
             ToolCommand::RolePut { staff, .. } => {
-                self.role(staff, self.state.role_servers(&staff.person))
+                self.role(staff, self.state.role_servers(&staff.user))
             }
-            ToolCommand::RoleRemove { person, .. } if self.state.has_role_rules() => {
+            ToolCommand::RoleRemove { user, .. } if self.state.has_role_rules() => {
                 let rules = self.sso_rules().unwrap_or_default();
                 let rules = field_lines(&json!({"sso.roles": rules.get("roles")}));
                 weakening(
                     "role",
-                    person,
+                    user,
                     "the SSO rules then decide the user's role",
                     rules,
                 )
             }
-            ToolCommand::RoleRemove { person, .. } => item(Remove, "role", person, Vec::new()),
+            ToolCommand::RoleRemove { user, .. } => item(Remove, "role", user, Vec::new()),
             ToolCommand::Accept { server, tools, .. } => self.accepted(*server, |name, _| {
                 tools.is_empty() || tools.iter().any(|tool| tool == name)
             }),
@@ -463,13 +463,13 @@ impl Describer<'_> {
         })
     }
 
-    fn role(&self, staff: &Staff, servers: &[String]) -> PlanItem {
-        let old = self.state.staff_member(&staff.person);
-        let old_servers = self.state.role_servers(&staff.person);
+    fn role(&self, staff: &RoleAssignment, servers: &[String]) -> PlanItem {
+        let old = self.state.role_assignment_of(&staff.user);
+        let old_servers = self.state.role_servers(&staff.user);
         let before = old.map(|old| export::role(old, old_servers));
         let mut item = compared(
             "role",
-            &staff.person,
+            &staff.user,
             before.as_ref(),
             &export::role(staff, servers),
         );

@@ -7,7 +7,7 @@ use tollbook_audit::hex;
 use tollbook_gate::units::{write_duration, write_size};
 use tollbook_state::command::ServerId;
 use tollbook_state::command::{
-    CaptureSetting, Micros, OnChange, Staff, ToolHashes, Transport, Upstream,
+    CaptureSetting, Micros, OnChange, RoleAssignment, ToolHashes, Transport, Upstream,
 };
 use tollbook_state::{Grant, State, default_prefix};
 
@@ -54,12 +54,7 @@ pub(super) fn configuration(state: &State, now: Micros) -> ExportedConfiguration
     let grants = managed_grants(state).filter(|one| is_active(one, now));
     let grants = grants.map(|one| (one.label.clone(), grant(state, one)));
     let roles = assigned_roles(state).filter(|one| now < one.expires);
-    let roles = roles.map(|one| {
-        (
-            one.person.clone(),
-            role(one, state.role_servers(&one.person)),
-        )
-    });
+    let roles = roles.map(|one| (one.user.clone(), role(one, state.role_servers(&one.user))));
     let sso = state.sign_in_rules();
     let configuration = Configuration {
         schema: None,
@@ -74,7 +69,7 @@ pub(super) fn configuration(state: &State, now: Micros) -> ExportedConfiguration
             .collect(),
         sso: sso.and_then(|rules| serde_json::from_str(&rules.text).ok()),
         settings: Some(SettingsConfig {
-            two_person: Some(state.second_person()),
+            two_person: Some(state.two_person()),
             capture: Some(capture(state.capture())),
             retention: state.retention_us().map(|us| retention::written(Some(us))),
         }),
@@ -94,8 +89,8 @@ pub(super) fn is_active(grant: &Grant, now: Micros) -> bool {
     grant.expires.is_none_or(|end| now < end)
 }
 
-pub(super) fn assigned_roles(state: &State) -> impl Iterator<Item = &Staff> {
-    state.staff().filter(|one| !state.is_sso_role(&one.person))
+pub(super) fn assigned_roles(state: &State) -> impl Iterator<Item = &RoleAssignment> {
+    state.staff().filter(|one| !state.is_sso_role(&one.user))
 }
 
 /// Exports a policy's text with Unix line endings and without a byte order mark.
@@ -125,7 +120,7 @@ pub(super) fn server(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
         on_change: Some(on_change),
         ..ServerConfig::default()
     };
-    if let Upstream::Program {
+    if let Upstream::Stdio {
         command,
         environment,
         writes,
@@ -177,7 +172,7 @@ pub(super) fn own_terms(state: &State, grant: &Grant) -> GrantConfig {
     }
 }
 
-pub(super) fn role(staff: &Staff, servers: &[String]) -> RoleConfig {
+pub(super) fn role(staff: &RoleAssignment, servers: &[String]) -> RoleConfig {
     RoleConfig {
         role: staff.role,
         servers: (!servers.is_empty()).then(|| servers.to_vec()),

@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 use tollbook_audit::hex;
 use tollbook_gate::units::{read_duration, read_size};
 use tollbook_state::command::{
-    ChangeKind, Command, ConsoleCommand, Micros, ProposedChange, SecondPerson, ServerId,
+    ChangeKind, Command, ConsoleCommand, Micros, ProposedChange, ServerId, TwoPersonMode,
 };
 use tollbook_state::{State, limits};
 use tollbook_upstream::with_causes;
@@ -25,8 +25,8 @@ use crate::admin::api::{
     PlanRequest, Severity,
 };
 use crate::admin::operations::{KeysNeeded, capture};
-use crate::admin::problem::AdminRefusal;
-use crate::config::ProgramMode;
+use crate::admin::problem::AdminApiError;
+use crate::config::StdioMode;
 use crate::oauth::rules::Rules;
 
 /// The maximum number of errors in one response.
@@ -40,7 +40,7 @@ const PLAN_BYTES_MAX: usize = 28 << 20;
 pub(super) struct PlanContext {
     pub(super) actor: String,
     pub(super) now: Micros,
-    pub(super) stdio: ProgramMode,
+    pub(super) stdio: StdioMode,
     pub(super) data_url: String,
     pub(super) sso_url: Option<String>,
     /// The data labels that active policies assign.
@@ -74,12 +74,12 @@ pub(super) fn plan(
     state: &State,
     context: &PlanContext,
     request: &PlanRequest,
-) -> Result<PlannedChanges, AdminRefusal> {
+) -> Result<PlannedChanges, AdminApiError> {
     let wanted = &request.configuration;
     let objects =
         wanted.servers.len() + wanted.policies.len() + wanted.grants.len() + wanted.roles.len();
     if request.prune && objects == 0 && !request.allow_empty {
-        return Err(AdminRefusal::PruneAll);
+        return Err(AdminApiError::PruneAll);
     }
     let mut planner = Planner::new(state, context, request);
     // Approvers can be removed only after the mode is relaxed, and must exist before it is raised.
@@ -99,14 +99,14 @@ pub(super) fn plan(
     if planner.errors.is_empty() {
         let commands = planner.planned.commands.len();
         if commands > limits::SET_COMMANDS {
-            return Err(AdminRefusal::PlanTooLarge(commands));
+            return Err(AdminApiError::PlanTooLarge(commands));
         }
         planner.describe();
     }
     let count = planner.errors.len();
     if count > 0 {
         planner.errors.truncate(ERRORS_MAX);
-        return Err(AdminRefusal::Configuration(count, planner.errors));
+        return Err(AdminApiError::Configuration(count, planner.errors));
     }
     Ok(planner.planned)
 }
@@ -190,7 +190,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the value, or records the error at `path`.
-    fn at<T>(&mut self, path: &[&str], result: Result<T, AdminRefusal>) -> Option<T> {
+    fn at<T>(&mut self, path: &[&str], result: Result<T, AdminApiError>) -> Option<T> {
         result
             .map_err(|refusal| self.error(path, with_causes(&refusal)))
             .ok()
@@ -227,9 +227,9 @@ impl<'a> Planner<'a> {
         );
     }
 
-    fn two_person(&mut self, is_due: fn(SecondPerson, SecondPerson) -> bool) {
+    fn two_person(&mut self, is_due: fn(TwoPersonMode, TwoPersonMode) -> bool) {
         let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
-        if let Some(mode) = wanted.filter(|mode| is_due(*mode, self.state.second_person())) {
+        if let Some(mode) = wanted.filter(|mode| is_due(*mode, self.state.two_person())) {
             let change = ProposedChange::Setting(self.actor(), mode);
             self.push(ConsoleCommand::Propose(
                 String::new(),
@@ -241,11 +241,11 @@ impl<'a> Planner<'a> {
 
     /// Rejects files that would leave too few approvers for two-person approval.
     fn check_approvers(&mut self) {
-        let old = self.state.second_person();
+        let old = self.state.two_person();
         let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
         let (mode, left) = (wanted.unwrap_or(old), self.approvers_afterwards());
         let is_worse = mode > old || left < self.state.approvers().count();
-        if mode != SecondPerson::Never && left < 2 && is_worse {
+        if mode != TwoPersonMode::Never && left < 2 && is_worse {
             let message = "two-person approval requires at least two approvers whose roles have \
                            not expired; add them under `roles`";
             let path: &[&str] = if wanted.is_some() {
@@ -277,14 +277,14 @@ impl<'a> Planner<'a> {
     }
 }
 
-fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminRefusal> {
+fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminApiError> {
     let limit = wanted.limit.as_deref().map(|text| {
-        read_size(text).ok_or(AdminRefusal::Capture(
+        read_size(text).ok_or(AdminApiError::Capture(
             "`limit` must be a size such as `256KiB`",
         ))
     });
     let retention = wanted.retention.as_deref().map(|text| {
-        let wrong = AdminRefusal::Capture("`retention` must be a duration such as `90d`");
+        let wrong = AdminApiError::Capture("`retention` must be a duration such as `90d`");
         read_duration(text).map(|time| time.as_secs()).ok_or(wrong)
     });
     Ok(CaptureChange {

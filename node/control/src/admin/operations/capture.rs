@@ -8,7 +8,7 @@ use tollbook_state::limits::PAYLOAD_BYTES;
 
 use super::{KeysNeeded, checks};
 use crate::admin::api::CaptureChange;
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 
 pub(in crate::admin) const SECOND_US: u64 = 1_000_000;
 const LIMIT_BYTES: RangeInclusive<u64> = 1..=PAYLOAD_BYTES as u64;
@@ -19,9 +19,9 @@ const RETENTION_SECONDS: RangeInclusive<u64> = 1..=36_500 * 86_400;
 pub(in crate::admin) fn put(
     state: &State,
     change: &CaptureChange,
-) -> Result<(CaptureSetting, KeysNeeded), AdminRefusal> {
+) -> Result<(CaptureSetting, KeysNeeded), AdminApiError> {
     checks::version(state, PAYLOADS)?;
-    let setting = changed(state.capture(), change).map_err(AdminRefusal::Capture)?;
+    let setting = changed(state.capture(), change).map_err(AdminApiError::Capture)?;
     let keys = KeysNeeded {
         vault: false,
         payloads: setting.level > CaptureLevel::None,

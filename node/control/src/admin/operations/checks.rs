@@ -8,7 +8,7 @@ use uuid::Uuid;
 use tollbook_state::command::Micros;
 use tollbook_state::{State, limits};
 
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 use crate::config::{is_name, read_duration};
 use crate::names::is_user_name;
 
@@ -17,7 +17,7 @@ const LIFE_DEFAULT: Duration = Duration::from_hours(90 * 24);
 const LIFE_MAX: Duration = Duration::from_hours(3653 * 24);
 
 /// Rejects a change that needs a newer cluster version, and names the members that are too old.
-pub(in crate::admin) fn version(state: &State, version: u16) -> Result<(), AdminRefusal> {
+pub(in crate::admin) fn version(state: &State, version: u16) -> Result<(), AdminApiError> {
     if state.version() >= version {
         return Ok(());
     }
@@ -26,28 +26,28 @@ pub(in crate::admin) fn version(state: &State, version: u16) -> Result<(), Admin
     let old = members.filter(|member| speaks(member.node) < version);
     let old: Vec<_> = old.map(|member| &*member.name).collect();
     let node = (!old.is_empty()).then(|| old.join("`, `"));
-    Err(AdminRefusal::TooOld { node })
+    Err(AdminApiError::TooOld { node })
 }
 
 /// Rejects a name that could be mistaken for an ID, or that a path or a terminal would mangle.
-pub(in crate::admin) fn name(what: &'static str, name: &str) -> Result<(), AdminRefusal> {
+pub(in crate::admin) fn name(what: &'static str, name: &str) -> Result<(), AdminApiError> {
     if is_name(name) && Uuid::try_parse(name).is_err() {
         return Ok(());
     }
     let name = shortened(name);
-    Err(AdminRefusal::Name { what, name })
+    Err(AdminApiError::Name { what, name })
 }
 
 /// Rejects a new user name that could be mistaken for another.
-pub(in crate::admin) fn user(state: &State, name: Option<&str>) -> Result<(), AdminRefusal> {
+pub(in crate::admin) fn user(state: &State, name: Option<&str>) -> Result<(), AdminApiError> {
     let is_good = name.is_none_or(|name| is_user_name(state, name));
-    is_good.then_some(()).ok_or(AdminRefusal::Owner)
+    is_good.then_some(()).ok_or(AdminApiError::Owner)
 }
 
 /// Rejects a reason that is empty, or too long to be recorded in full.
-pub(in crate::admin) fn reason(reason: &str) -> Result<(), AdminRefusal> {
+pub(in crate::admin) fn reason(reason: &str) -> Result<(), AdminApiError> {
     let is_good = !reason.trim().is_empty() && tollbook_audit::fits(reason, limits::REASON_BYTES);
-    is_good.then_some(()).ok_or(AdminRefusal::Reason)
+    is_good.then_some(()).ok_or(AdminApiError::Reason)
 }
 
 /// Truncates a client's text and removes control characters, so that an error can quote it.
@@ -56,8 +56,8 @@ pub(in crate::admin) fn shortened(text: &str) -> String {
 }
 
 /// Reads a duration from now or a timestamp. The result is in the future, within ten years.
-pub(in crate::admin) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, AdminRefusal> {
-    let wrong = || AdminRefusal::Expires {
+pub(in crate::admin) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, AdminApiError> {
+    let wrong = || AdminApiError::Expires {
         found: text.unwrap_or_default().chars().take(64).collect(),
     };
     let after = |time: Duration| now.0.checked_add(time.as_micros().try_into().ok()?);
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expiry_is_a_time_from_now_or_a_moment_to_come() {
+    fn expiry_is_a_duration_or_a_future_timestamp() {
         let now = Micros(1_700_000_000_000_000);
         let cases = [
             (None, Some(1_707_776_000_000_000)),

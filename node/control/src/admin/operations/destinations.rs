@@ -13,7 +13,7 @@ use tollbook_upstream::tls::PrivateCa;
 
 use super::checks;
 use crate::admin::api::DestinationConfig;
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 use crate::config::is_name;
 
 const SECRET_IN_URL: &str = "the URL contains a secret; with the type `http`, store the whole URL \
@@ -25,17 +25,17 @@ pub(in crate::admin) fn put(
     actor: &str,
     name: &str,
     config: &DestinationConfig,
-) -> Result<Option<ExportCommand>, AdminRefusal> {
+) -> Result<Option<ExportCommand>, AdminApiError> {
     checks::version(state, DESTINATIONS)?;
     checks::name("destination", name)?;
-    let settings = settings(config).map_err(AdminRefusal::Destination)?;
+    let settings = settings(config).map_err(AdminApiError::Destination)?;
     if let Some(old) = state.destination(name).map(|old| &old.settings) {
         if *old == settings {
             return Ok(None);
         }
         let purpose = |kind: DestinationKind| (kind.is_export(), kind.is_webhook());
         if purpose(old.kind) != purpose(settings.kind) {
-            return Err(AdminRefusal::Destination(format!(
+            return Err(AdminApiError::Destination(format!(
                 "`{name}` has the type `{}`; remove it first, or choose another name",
                 old.kind.name()
             )));

@@ -11,7 +11,7 @@ use tollbook_state::{State, limits};
 
 use super::checks;
 use crate::admin::api::Erasure;
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 
 const DAY_US: u64 = 86_400_000_000;
 /// How many grants of unknown users a warning names.
@@ -30,14 +30,12 @@ pub(in crate::admin) fn plan(
     actor: &str,
     asked: &Erasure,
     now: Micros,
-) -> Result<ErasurePlan, AdminRefusal> {
+) -> Result<ErasurePlan, AdminApiError> {
     let period = period(asked, day_of(now))?;
     let (user, whose, keys) = match (&asked.grant, &asked.user) {
         (Some(grant), None) => {
             let keys = state.erasable(grants_named(state, grant), &period);
-            if asked.day.is_none() {
-                check_one_user(state, &keys)?;
-            }
+            check_one_user(state, &keys)?;
             (None, format!("grant {}", checks::shortened(grant)), keys)
         }
         (None, Some(name)) => {
@@ -49,19 +47,19 @@ pub(in crate::admin) fn plan(
                 keys,
             )
         }
-        _ => return Err(AdminRefusal::Erasure("give either `grant` or `user`")),
+        _ => return Err(AdminApiError::Erasure("give either `grant` or `user`")),
     };
     let subject = format!("{} of {whose}", period_text(&period));
     if keys.is_empty() {
-        return Err(AdminRefusal::NothingToErase(subject));
+        return Err(AdminApiError::NothingToErase(subject));
     }
     if keys.len() > user.map_or(limits::SET_COMMANDS, |_| limits::ERASED_KEYS) {
-        return Err(AdminRefusal::Erasure(
+        return Err(AdminApiError::Erasure(
             "the period has too many keys; erase it in parts",
         ));
     }
     if let Some(hold) = keys.iter().find_map(|(id, day)| state.hold_on(id, *day)) {
-        return Err(AdminRefusal::Held(hold.name.clone()));
+        return Err(AdminApiError::Held(hold.name.clone()));
     }
     let mut warnings = Vec::from_iter(capture_warning(state, &keys, now));
     let commands = if let Some(user) = user {
@@ -93,30 +91,30 @@ pub(in crate::admin) fn plan(
 }
 
 /// A period ends today at the latest, so that an approval covers no day that has yet to begin.
-fn period(asked: &Erasure, today: u32) -> Result<RangeInclusive<u32>, AdminRefusal> {
+fn period(asked: &Erasure, today: u32) -> Result<RangeInclusive<u32>, AdminApiError> {
     let read = |text: &Option<String>| text.as_deref().map(read_day).transpose();
     let period = match (read(&asked.day)?, read(&asked.from)?, read(&asked.to)?) {
         (Some(day), None, None) => day..=day,
         (None, None, None) | (Some(_), ..) => {
-            return Err(AdminRefusal::Erasure(
+            return Err(AdminApiError::Erasure(
                 "give either `day`, or `from` and `to`",
             ));
         }
         (None, from, to) => from.unwrap_or(0)..=to.map_or(today, |to| to.min(today)),
     };
     if period.is_empty() {
-        return Err(AdminRefusal::Erasure(
+        return Err(AdminApiError::Erasure(
             "`from` must not be after `to`, or in the future",
         ));
     }
     Ok(period)
 }
 
-fn read_day(text: &str) -> Result<u32, AdminRefusal> {
-    let date: Date = text.parse().map_err(|_| AdminRefusal::Day)?;
+fn read_day(text: &str) -> Result<u32, AdminApiError> {
+    let date: Date = text.parse().map_err(|_| AdminApiError::Day)?;
     let since = date.since(Date::constant(1970, 1, 1)).ok();
     let day = since.and_then(|since| since.get_days().try_into().ok());
-    day.ok_or(AdminRefusal::Day)
+    day.ok_or(AdminApiError::Day)
 }
 
 fn day_of(time: Micros) -> u32 {
@@ -148,12 +146,12 @@ fn grants_named(state: &State, name: &str) -> impl Iterator<Item = GrantId> {
 }
 
 /// Over a period, a grant's name may have passed from one user to another.
-fn check_one_user(state: &State, keys: &BTreeSet<(GrantId, u32)>) -> Result<(), AdminRefusal> {
+fn check_one_user(state: &State, keys: &BTreeSet<(GrantId, u32)>) -> Result<(), AdminApiError> {
     let users = keys
         .iter()
         .map(|(id, _)| state.grant_history(id).and_then(|it| it.user));
     if users.collect::<BTreeSet<_>>().len() > 1 {
-        return Err(AdminRefusal::Erasure(
+        return Err(AdminApiError::Erasure(
             "grants of several users have had this name in the period; give a grant's ID, or \
              erase by user",
         ));
@@ -191,10 +189,10 @@ fn related_users_warning(
 }
 
 /// Erasure cannot be undone, so a name that several users have had selects none of them.
-fn only_user<'s>(state: &'s State, name: &str) -> Result<&'s User, AdminRefusal> {
+fn only_user<'s>(state: &'s State, name: &str) -> Result<&'s User, AdminApiError> {
     checks::version(state, USER_IDS)?;
     if state.user_import_is_due() {
-        return Err(AdminRefusal::UsersMigrating);
+        return Err(AdminApiError::UsersMigrating);
     }
     match state.users_ever_named(name).as_slice() {
         [user] => Ok(user),

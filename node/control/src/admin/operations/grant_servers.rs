@@ -5,7 +5,7 @@ use tollbook_state::command::{Command, GRANT_PARTS, GrantId, NewPart, PartComman
 use tollbook_state::{Grant, State, default_prefix, is_prefix, limits};
 
 use super::checks;
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 
 /// A server for a grant. Server and policy may be added by the same change set.
 #[derive(Clone, Copy)]
@@ -65,7 +65,7 @@ impl<'a> PartPlan<'a> {
         &mut self,
         state: &State,
         terms: &PartTerms<'_>,
-    ) -> Result<Command, AdminRefusal> {
+    ) -> Result<Command, AdminApiError> {
         if self.taken.iter().any(|(_, server)| *server == terms.server) {
             return Err(refused(format!(
                 "it has the server `{}` already",
@@ -83,7 +83,7 @@ impl<'a> PartPlan<'a> {
         &mut self,
         state: &State,
         terms: &PartTerms<'_>,
-    ) -> Result<Command, AdminRefusal> {
+    ) -> Result<Command, AdminApiError> {
         self.taken.retain(|(_, server)| *server != terms.server);
         self.put(state, self.grant, terms)
     }
@@ -93,7 +93,7 @@ impl<'a> PartPlan<'a> {
         state: &State,
         id: GrantId,
         terms: &PartTerms<'_>,
-    ) -> Result<Command, AdminRefusal> {
+    ) -> Result<Command, AdminApiError> {
         checks::version(state, GRANT_PARTS)?;
         let prefix = terms.prefix();
         if !is_prefix(&prefix) {
@@ -131,7 +131,7 @@ impl<'a> PartPlan<'a> {
         &mut self,
         state: &State,
         server: ServerId,
-    ) -> Result<Command, AdminRefusal> {
+    ) -> Result<Command, AdminApiError> {
         checks::version(state, GRANT_PARTS)?;
         if self.taken.extract_if(.., |(_, one)| *one == server).count() == 0 {
             return Err(refused(
@@ -148,11 +148,11 @@ impl<'a> PartPlan<'a> {
     }
 }
 
-fn new_id() -> Result<GrantId, AdminRefusal> {
-    let token = Token::generate(TokenClass::Grant).map_err(|_| AdminRefusal::Random)?;
+fn new_id() -> Result<GrantId, AdminApiError> {
+    let token = Token::generate(TokenClass::Grant).map_err(|_| AdminApiError::Random)?;
     Ok(GrantId(token.id()))
 }
 
-const fn refused(why: String) -> AdminRefusal {
-    AdminRefusal::GrantServers(why)
+const fn refused(why: String) -> AdminApiError {
+    AdminApiError::GrantServers(why)
 }

@@ -12,7 +12,7 @@ use tollbook_state::{Grant, State, limits};
 
 use super::checks;
 use crate::admin::api::GrantBinding;
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 use crate::tickets::TicketPurpose;
 
 const LINK_FOR: Duration = Duration::from_hours(72);
@@ -31,10 +31,10 @@ pub(in crate::admin) fn create(
     state: &State,
     actor: &str,
     terms: &GrantTerms<'_>,
-) -> Result<(Command, Token), AdminRefusal> {
+) -> Result<(Command, Token), AdminApiError> {
     checks::name("grant", terms.name)?;
     checks::user(state, terms.owner)?;
-    let token = Token::generate(TokenClass::Grant).map_err(|_| AdminRefusal::Random)?;
+    let token = Token::generate(TokenClass::Grant).map_err(|_| AdminApiError::Random)?;
     let put = GrantPut {
         actor: actor.to_owned(),
         grant: GrantId(token.id()),
@@ -78,15 +78,15 @@ pub(in crate::admin) fn bind(
     actor: &str,
     grant: GrantId,
     wanted: Option<&GrantBinding>,
-) -> Result<Option<Command>, AdminRefusal> {
+) -> Result<Option<Command>, AdminApiError> {
     let wanted = wanted.cloned().unwrap_or_default();
     let certificate = wanted.certificate.map(|text| {
         let identity = canonical_identity(&text).filter(|it| it.len() <= limits::SUBJECT_BYTES);
-        identity.ok_or_else(|| AdminRefusal::BindingCertificate(checks::shortened(&text)))
+        identity.ok_or_else(|| AdminApiError::BindingCertificate(checks::shortened(&text)))
     });
     let networks = wanted.networks.iter().map(|text| {
         let network = parse_network(text).map(|network| network.to_string());
-        network.ok_or_else(|| AdminRefusal::BindingNetwork(checks::shortened(text)))
+        network.ok_or_else(|| AdminApiError::BindingNetwork(checks::shortened(text)))
     });
     let binding = SenderBinding {
         certificate: certificate.transpose()?,
@@ -115,7 +115,7 @@ pub(in crate::admin) fn link(grant: GrantId, now: Micros) -> (Command, String) {
 }
 
 /// Finds a grant by ID, or else the active grant with that name, or else the newest that had it.
-pub(in crate::admin) fn find<'s>(state: &'s State, text: &str) -> Result<&'s Grant, AdminRefusal> {
+pub(in crate::admin) fn find<'s>(state: &'s State, text: &str) -> Result<&'s Grant, AdminApiError> {
     let id = text.as_bytes().try_into().ok().map(GrantId);
     let newest = || {
         let named = state.grants().filter(|grant| grant.label == text);
@@ -130,28 +130,31 @@ pub(in crate::admin) fn find<'s>(state: &'s State, text: &str) -> Result<&'s Gra
 pub(in crate::admin) fn with_token(
     state: &State,
     name: &str,
-) -> Result<(Grant, u64), AdminRefusal> {
+) -> Result<(Grant, u64), AdminApiError> {
     let (grant, revision) = unrevoked(state, name)?;
     if grant.is_part() {
-        return Err(AdminRefusal::GrantIsPart(grant.label));
+        return Err(AdminApiError::GrantIsPart(grant.label));
     }
     Ok((grant, revision))
 }
 
 /// A grant, or a part of one, that can still be changed, and its revision.
-pub(in crate::admin) fn unrevoked(state: &State, name: &str) -> Result<(Grant, u64), AdminRefusal> {
+pub(in crate::admin) fn unrevoked(
+    state: &State,
+    name: &str,
+) -> Result<(Grant, u64), AdminApiError> {
     let grant = find(state, name)?;
     if grant.revoked_at.is_some() {
         let name = name.to_owned();
-        return Err(AdminRefusal::GrantRevoked { name });
+        return Err(AdminApiError::GrantRevoked { name });
     }
     // An SSO grant must not get a token of its own, which would outlast the user's account.
     if grant.is_of_sign_ins() {
-        return Err(AdminRefusal::GrantOfSignIns);
+        return Err(AdminApiError::GrantOfSignIns);
     }
     Ok((grant.clone(), grant.revision))
 }
 
-pub(in crate::admin) fn unknown(name: String) -> AdminRefusal {
-    AdminRefusal::GrantUnknown { name }
+pub(in crate::admin) fn unknown(name: String) -> AdminApiError {
+    AdminApiError::GrantUnknown { name }
 }

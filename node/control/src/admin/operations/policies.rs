@@ -10,7 +10,7 @@ use tollbook_state::command::{
 
 use super::{KeysNeeded, checks};
 use crate::admin::api::{Finding, PolicyDifference};
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 
 /// The cluster version from which every node can load a policy that names `secrets_v2` or
 /// `approvers`.
@@ -25,15 +25,15 @@ pub(in crate::admin) fn compile(
     name: &str,
     text: &str,
     is_label: &dyn Fn(&str) -> bool,
-) -> Result<(PolicyPut, Policy), AdminRefusal> {
+) -> Result<(PolicyPut, Policy), AdminApiError> {
     checks::name("policy", name)?;
     let policy = check_among(text, is_label);
-    let policy = policy.map_err(|found| AdminRefusal::Findings(findings(&found)))?;
+    let policy = policy.map_err(|found| AdminApiError::Findings(findings(&found)))?;
     Ok((policy_put(actor, name, text, &policy), policy))
 }
 
 /// Rejects a policy that not every node can load. Returns the keys that the policy needs.
-pub(in crate::admin) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminRefusal> {
+pub(in crate::admin) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminApiError> {
     if policy.controls_tools() {
         checks::version(state, TOOL_CONTROL)?;
     }
@@ -42,7 +42,7 @@ pub(in crate::admin) fn admit(state: &State, policy: &Policy) -> Result<KeysNeed
         LanguageVersion::SecretsV2 => checks::version(state, NEWER_POLICY_WORDS)?,
         LanguageVersion::Integer => checks::version(state, SHADOWS)?,
     }
-    if policy.names_capture() {
+    if policy.uses_capture_fields() {
         checks::version(state, PAYLOADS)?;
     }
     Ok(KeysNeeded {
@@ -106,12 +106,12 @@ pub(in crate::admin) fn findings(found: &[tollbook_policy::Finding]) -> Vec<Find
     found.iter().map(Finding::from).collect()
 }
 
-pub(in crate::admin) fn unknown(name: String) -> AdminRefusal {
-    AdminRefusal::PolicyUnknown { name }
+pub(in crate::admin) fn unknown(name: String) -> AdminApiError {
+    AdminApiError::PolicyUnknown { name }
 }
 
 /// Rejects the name of a policy that does not exist.
-pub(in crate::admin) fn check_exists(state: &State, name: &str) -> Result<(), AdminRefusal> {
+pub(in crate::admin) fn check_exists(state: &State, name: &str) -> Result<(), AdminApiError> {
     let policy = state.policy(name);
     policy.map(drop).ok_or_else(|| unknown(name.to_owned()))
 }

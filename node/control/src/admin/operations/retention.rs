@@ -10,7 +10,7 @@ use tollbook_state::{State, limits};
 
 use super::checks;
 use crate::admin::api::HoldConfig;
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 
 const FOREVER: &str = "forever";
 const RETENTION: RangeInclusive<Duration> =
@@ -21,8 +21,8 @@ pub(in crate::admin) fn put(
     state: &State,
     actor: &str,
     retention: &str,
-) -> Result<Option<ExportCommand>, AdminRefusal> {
-    let retention_us = parse(retention).map_err(AdminRefusal::Retention)?;
+) -> Result<Option<ExportCommand>, AdminApiError> {
+    let retention_us = parse(retention).map_err(AdminApiError::Retention)?;
     if retention_us == state.retention_us() {
         return Ok(None);
     }
@@ -63,11 +63,11 @@ pub(in crate::admin) fn hold(
     state: &State,
     actor: &str,
     new: &HoldConfig,
-) -> Result<ExportCommand, AdminRefusal> {
+) -> Result<ExportCommand, AdminApiError> {
     checks::version(state, DESTINATIONS)?;
     checks::name("legal hold", &new.name)?;
     checks::reason(&new.reason)?;
-    let wrong = |why: &str| Err(AdminRefusal::Hold(why.to_owned()));
+    let wrong = |why: &str| Err(AdminApiError::Hold(why.to_owned()));
     if state.legal_holds().any(|hold| hold.name == new.name) {
         return wrong("a hold of this name exists; choose another name");
     }
@@ -121,13 +121,13 @@ pub(in crate::admin) fn check_prunable(
     state: &State,
     (before, since): (u64, Micros),
     skips_exports: bool,
-) -> Result<(), AdminRefusal> {
+) -> Result<(), AdminApiError> {
     if let Some((hold, _)) = state.earliest_hold().filter(|(_, from)| *from <= since) {
-        return Err(AdminRefusal::Held(hold.name.clone()));
+        return Err(AdminApiError::Held(hold.name.clone()));
     }
     match state.slowest_export() {
         Some(export) if export.position.oldest_needed < before && !skips_exports => {
-            Err(AdminRefusal::NotExported(export.name.clone()))
+            Err(AdminApiError::NotExported(export.name.clone()))
         }
         Some(_) | None => Ok(()),
     }

@@ -3,19 +3,20 @@
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::State;
 use tollbook_state::command::{
-    AdminCommand, Command, ScopedRole, SecondPerson, Staff, StaffRole, TokenHash, ToolCommand,
+    AdminCommand, Command, RoleAssignment, ScopedRole, StaffRole, TokenHash, ToolCommand,
+    TwoPersonMode,
 };
 
 use super::checks;
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 use crate::names::is_reserved_actor;
 
 const UNUSABLE_ZEROS: usize = 16;
 
 /// Rejects a name that is reserved or is not a valid user name.
-pub(in crate::admin) fn check_name(state: &State, person: &str) -> Result<(), AdminRefusal> {
-    if is_reserved_actor(person) || checks::user(state, Some(person)).is_err() {
-        return Err(AdminRefusal::Person);
+pub(in crate::admin) fn check_name(state: &State, user: &str) -> Result<(), AdminApiError> {
+    if is_reserved_actor(user) || checks::user(state, Some(user)).is_err() {
+        return Err(AdminApiError::User);
     }
     Ok(())
 }
@@ -25,21 +26,21 @@ pub(in crate::admin) fn check_name(state: &State, person: &str) -> Result<(), Ad
 pub(in crate::admin) fn assign(
     state: &State,
     actor: &str,
-    staff: Staff,
+    staff: RoleAssignment,
     mut servers: Vec<String>,
-) -> Result<Command, AdminRefusal> {
-    let (actor, current) = (actor.to_owned(), state.staff_member(&staff.person));
+) -> Result<Command, AdminApiError> {
+    let (actor, current) = (actor.to_owned(), state.role_assignment_of(&staff.user));
     if current.is_none() {
-        check_name(state, &staff.person)?;
+        check_name(state, &staff.user)?;
     }
     if !servers.is_empty() && staff.role != StaffRole::Approver {
-        return Err(AdminRefusal::RoleServers);
+        return Err(AdminApiError::RoleServers);
     }
     servers.sort();
     servers.dedup();
     let replaces = current.map(|old| old.token);
-    let keeps_terms = state.role_servers(&staff.person) == servers
-        && !state.is_sso_role(&staff.person)
+    let keeps_terms = state.role_servers(&staff.user) == servers
+        && !state.is_sso_role(&staff.user)
         && current.is_none_or(|old| old.role == staff.role);
     let command: Command = if keeps_terms {
         // Prefer the older command, which members of older versions understand.
@@ -62,12 +63,15 @@ pub(in crate::admin) fn assign(
 }
 
 /// A user's assigned role. A role from SSO is not found: only the SSO rules change it.
-pub(in crate::admin) fn assigned(state: &State, name: &str) -> Result<Staff, AdminRefusal> {
-    let (staff, name) = (state.staff_member(name), name.to_owned());
+pub(in crate::admin) fn assigned(
+    state: &State,
+    name: &str,
+) -> Result<RoleAssignment, AdminApiError> {
+    let (staff, name) = (state.role_assignment_of(name), name.to_owned());
     match staff {
-        Some(_) if state.is_sso_role(&name) => Err(AdminRefusal::RoleFromSso { name }),
+        Some(_) if state.is_sso_role(&name) => Err(AdminApiError::RoleFromSso { name }),
         Some(staff) => Ok(staff.clone()),
-        None => Err(AdminRefusal::RoleUnknown { name }),
+        None => Err(AdminApiError::RoleUnknown { name }),
     }
 }
 
@@ -75,16 +79,16 @@ pub(in crate::admin) fn assigned(state: &State, name: &str) -> Result<Staff, Adm
 /// of a token that the user has generated.
 pub(in crate::admin) fn next_token(
     state: &State,
-    (actor, person): (&str, &str),
+    (actor, user): (&str, &str),
     given: Option<&str>,
-) -> Result<(TokenHash, Option<String>), AdminRefusal> {
+) -> Result<(TokenHash, Option<String>), AdminApiError> {
     if let Some(hex) = given {
         let hash = tollbook_audit::unhex(hex.trim()).map(TokenHash);
         let hash = hash.filter(|hash| state.staff().all(|one| one.token != *hash));
-        return Ok((hash.ok_or(AdminRefusal::TokenHash)?, None));
+        return Ok((hash.ok_or(AdminApiError::TokenHash)?, None));
     }
-    let is_own = state.staff_member(actor).is_some() && state.is_same_user(actor, person);
-    if !is_own && state.second_person() == SecondPerson::Everything {
+    let is_own = state.role_assignment_of(actor).is_some() && state.is_same_user(actor, user);
+    if !is_own && state.two_person() == TwoPersonMode::Everything {
         return Ok((no_token()?, None));
     }
     let token = new_token()?;
@@ -93,7 +97,7 @@ pub(in crate::admin) fn next_token(
 
 /// A placeholder hash that only identifies a role. No token matches it, and its leading zeros mark
 /// it as unusable.
-pub(in crate::admin) fn no_token() -> Result<TokenHash, AdminRefusal> {
+pub(in crate::admin) fn no_token() -> Result<TokenHash, AdminApiError> {
     let mut hash = new_token()?.hash();
     hash.0[..UNUSABLE_ZEROS].fill(0);
     Ok(hash)
@@ -104,6 +108,6 @@ pub(in crate::admin) fn is_usable(hash: TokenHash) -> bool {
     !hash.0.starts_with(&[0; UNUSABLE_ZEROS])
 }
 
-pub(in crate::admin) fn new_token() -> Result<Token, AdminRefusal> {
-    Token::generate(TokenClass::Admin).map_err(|_| AdminRefusal::Random)
+pub(in crate::admin) fn new_token() -> Result<Token, AdminApiError> {
+    Token::generate(TokenClass::Admin).map_err(|_| AdminApiError::Random)
 }

@@ -16,8 +16,8 @@ use tollbook_upstream::tls::PrivateCa;
 
 use super::checks;
 use crate::admin::api;
-use crate::admin::problem::AdminRefusal;
-use crate::config::ProgramMode;
+use crate::admin::problem::AdminApiError;
+use crate::config::StdioMode;
 
 /// A server's new definition, and the command that stores it.
 pub(in crate::admin) struct PlannedServer {
@@ -25,18 +25,18 @@ pub(in crate::admin) struct PlannedServer {
     pub(in crate::admin) upstream: Upstream,
 }
 
-/// Adds the server with this ID, or replaces its definition. `stdio` is this node's setting.
+/// Adds the server with this ID, or replaces its definition. `mode` is this node's stdio mode.
 pub(in crate::admin) fn put(
     state: &State,
     actor: &str,
     id: ServerId,
     mut new: api::ServerNew,
-    stdio: ProgramMode,
-) -> Result<PlannedServer, AdminRefusal> {
+    mode: StdioMode,
+) -> Result<PlannedServer, AdminApiError> {
     checks::name("server", &new.name)?;
     let (old, name, on_change) = (state.server(&id), new.name.clone(), new.on_change);
     if state.server_by_name(&name).is_some_and(|one| one.id != id) {
-        return Err(AdminRefusal::ServerNameTaken { name });
+        return Err(AdminApiError::ServerNameTaken { name });
     }
     // An older client does not send these settings, so their absence must not remove them.
     let stored = old.map(|old| &old.upstream).filter(|_| new.url.is_some());
@@ -49,9 +49,9 @@ pub(in crate::admin) fn put(
     new.sign_requests = new
         .sign_requests
         .or_else(|| stored.map(Upstream::signs_requests));
-    let upstream = upstream(new, stdio)?;
+    let upstream = upstream(new, mode)?;
     // Never commit a definition that the gateway could not use.
-    let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
+    let route = Route::new(&upstream).map_err(AdminApiError::ServerInvalid)?;
     if !upstream.options().is_empty() {
         checks::version(state, upstream.version())?;
     }
@@ -94,7 +94,10 @@ pub(in crate::admin) fn new_id() -> ServerId {
 }
 
 /// Finds a server by ID, or else by name.
-pub(in crate::admin) fn find<'b>(state: &'b State, text: &str) -> Result<&'b Server, AdminRefusal> {
+pub(in crate::admin) fn find<'b>(
+    state: &'b State,
+    text: &str,
+) -> Result<&'b Server, AdminApiError> {
     let by_id = Uuid::try_parse(text)
         .ok()
         .and_then(|id| state.server(&ServerId(id.into_bytes())));
@@ -104,25 +107,25 @@ pub(in crate::admin) fn find<'b>(state: &'b State, text: &str) -> Result<&'b Ser
 }
 
 /// The server's address, if the gateway can use upstream OAuth with this server.
-pub(in crate::admin) fn oauth_target(route: Route) -> Result<Target, AdminRefusal> {
+pub(in crate::admin) fn oauth_target(route: Route) -> Result<Target, AdminApiError> {
     let Route::Http { target, fixed } = route else {
-        return Err(AdminRefusal::OAuthServer);
+        return Err(AdminApiError::OAuthServer);
     };
     let has_key = !target.references().is_empty()
         || fixed.iter().any(|header| header.name() == AUTHORIZATION);
     if has_key {
-        Err(AdminRefusal::OAuthServer)
+        Err(AdminApiError::OAuthServer)
     } else {
         Ok(target)
     }
 }
 
-pub(in crate::admin) fn unknown(name: String) -> AdminRefusal {
-    AdminRefusal::ServerUnknown { name }
+pub(in crate::admin) fn unknown(name: String) -> AdminApiError {
+    AdminApiError::ServerUnknown { name }
 }
 
 /// Converts `new` to the oldest `Upstream` variant that can represent all of it.
-fn upstream(new: api::ServerNew, stdio: ProgramMode) -> Result<Upstream, AdminRefusal> {
+fn upstream(new: api::ServerNew, mode: StdioMode) -> Result<Upstream, AdminApiError> {
     let pairs =
         |list: Vec<api::HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
     let transport = match new.transport {
@@ -134,7 +137,7 @@ fn upstream(new: api::ServerNew, stdio: ProgramMode) -> Result<Upstream, AdminRe
         .ca
         .map(|pem| PrivateCa::parse(pem.as_bytes()))
         .transpose();
-    let ca = ca.map_err(|fault| AdminRefusal::ServerInvalid(RouteError::Ca(fault)))?;
+    let ca = ca.map_err(|fault| AdminApiError::ServerInvalid(RouteError::Ca(fault)))?;
     let options = [
         ca.map(|ca| ServerOption::Ca(ca.pem().into())),
         (new.sign_requests == Some(true)).then_some(ServerOption::SignRequests),
@@ -146,7 +149,7 @@ fn upstream(new: api::ServerNew, stdio: ProgramMode) -> Result<Upstream, AdminRe
         && new.networks.is_empty()
         && new.pass_headers.is_empty()
         && options.is_empty();
-    Ok(match (new.url, new.program) {
+    Ok(match (new.url, new.stdio) {
         (Some(url), None) if !options.is_empty() => Upstream::Extended {
             url,
             headers: pairs(new.headers),
@@ -173,15 +176,15 @@ fn upstream(new: api::ServerNew, stdio: ProgramMode) -> Result<Upstream, AdminRe
             networks: new.networks,
             passed: new.pass_headers,
         },
-        (None, Some(_)) if stdio == ProgramMode::Off => {
-            return Err(AdminRefusal::ProgramsOff);
+        (None, Some(_)) if mode == StdioMode::Off => {
+            return Err(AdminApiError::StdioOff);
         }
-        (None, Some(program)) if new.headers.is_empty() && is_plain => Upstream::Program {
-            command: program.command,
-            environment: pairs(program.environment),
-            writes: program.writes,
+        (None, Some(stdio)) if new.headers.is_empty() && is_plain => Upstream::Stdio {
+            command: stdio.command,
+            environment: pairs(stdio.environment),
+            writes: stdio.writes,
         },
-        (Some(_), Some(_)) | (None, _) => return Err(AdminRefusal::ServerShape),
+        (Some(_), Some(_)) | (None, _) => return Err(AdminApiError::ServerShape),
     })
 }
 
@@ -211,7 +214,7 @@ fn unexpanded(upstream: &Upstream) -> Vec<String> {
     if upstream.url().is_some_and(has_variable) {
         places.push("the server's URL".to_owned());
     }
-    if let Upstream::Program {
+    if let Upstream::Stdio {
         command,
         environment,
         writes,

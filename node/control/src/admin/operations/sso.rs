@@ -6,7 +6,7 @@ use tollbook_state::State;
 use tollbook_state::command::{Command, OAuthCommand};
 
 use super::checks;
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 use crate::oauth::rules::Rules;
 
 /// Validates an SSO rules document. The caller must check that its servers and policies exist.
@@ -14,12 +14,12 @@ pub(in crate::admin) fn put(
     state: &State,
     actor: &str,
     text: &str,
-) -> Result<(Command, Rules), AdminRefusal> {
+) -> Result<(Command, Rules), AdminApiError> {
     let rules = Rules::parse(text)?;
     rules.check_new()?;
     checks::version(state, rules.cluster_version())?;
     // Store normalized JSON, so that a whitespace change does not invalidate users' tokens.
-    let document: Value = serde_json::from_str(text).map_err(AdminRefusal::Json)?;
+    let document: Value = serde_json::from_str(text).map_err(AdminApiError::Json)?;
     let put = OAuthCommand::RulesPut {
         actor: actor.to_owned(),
         text: document.to_string(),

@@ -4,20 +4,20 @@ use tollbook_state::State;
 use tollbook_state::command::User;
 
 use super::checks;
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 
 /// The error for a name that no user, or more than one user, has had.
-pub(in crate::admin) fn not_selected(name: &str, holders: &[&User]) -> AdminRefusal {
+pub(in crate::admin) fn not_selected(name: &str, holders: &[&User]) -> AdminApiError {
     let name = checks::shortened(name);
     if holders.is_empty() {
-        return AdminRefusal::OwnerUnknown { name };
+        return AdminApiError::OwnerUnknown { name };
     }
     let holders = holders.iter().map(|user| match user.names.last() {
         Some(present) => format!("{} (now `{present}`)", user.id),
         None => format!("{} (removed)", user.id),
     });
     let holders = holders.collect::<Vec<_>>().join(", ");
-    AdminRefusal::UserAmbiguous { name, holders }
+    AdminApiError::UserAmbiguous { name, holders }
 }
 
 /// The name under which the user with this ID or name is stored now. `None` for a removed user
@@ -25,7 +25,7 @@ pub(in crate::admin) fn not_selected(name: &str, holders: &[&User]) -> AdminRefu
 pub(in crate::admin) fn stored_name(
     state: &State,
     asked: &str,
-) -> Result<Option<String>, AdminRefusal> {
+) -> Result<Option<String>, AdminApiError> {
     if state.knows_user(asked) {
         return Ok(Some(asked.to_owned()));
     }
@@ -41,6 +41,9 @@ pub(in crate::admin) fn stored_name(
 }
 
 /// The name by which to change the user with this ID or name.
-pub(in crate::admin) fn name_to_change(state: &State, asked: &str) -> Result<String, AdminRefusal> {
+pub(in crate::admin) fn name_to_change(
+    state: &State,
+    asked: &str,
+) -> Result<String, AdminApiError> {
     stored_name(state, asked)?.ok_or_else(|| not_selected(asked, &[]))
 }

@@ -6,14 +6,14 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 
 use tollbook_raft::{ChangeError, CommitError};
-use tollbook_state::NotDecided;
+use tollbook_state::ApprovalFailure;
 use tollbook_upstream::with_causes;
 
-use super::AdminRefusal;
+use super::AdminApiError;
 use crate::admin::api::{PENDING_HEADER, Problem};
 use crate::oauth::error::OAuthError;
 
-impl AdminRefusal {
+impl AdminApiError {
     #[expect(clippy::too_many_lines, reason = "the one table of codes")]
     fn code_and_status(&self) -> (&'static str, StatusCode) {
         use StatusCode as S;
@@ -32,7 +32,7 @@ impl AdminRefusal {
             Self::Reload(error) => (error.code(), S::BAD_REQUEST),
             Self::BackupNotSigned => ("TB-ADMIN-NOT-SIGNED", S::SERVICE_UNAVAILABLE),
             Self::BodyLate => ("TB-ADMIN-BODY-LATE", S::REQUEST_TIMEOUT),
-            Self::BookPartial => ("TB-ADMIN-BOOK-PARTIAL", S::SERVICE_UNAVAILABLE),
+            Self::AuditLogPartial => ("TB-ADMIN-BOOK-PARTIAL", S::SERVICE_UNAVAILABLE),
             Self::BodyTooLarge { .. } => ("TB-ADMIN-BODY-TOO-LARGE", S::PAYLOAD_TOO_LARGE),
             Self::CallUnknown => ("TB-ADMIN-CALL-UNKNOWN", S::NOT_FOUND),
             Self::Change(error) => change(error),
@@ -80,7 +80,7 @@ impl AdminRefusal {
             }
             Self::OAuth(_) => ("TB-OAUTH", S::BAD_REQUEST),
             Self::OAuthServer | Self::OAuthUnknown => ("TB-OAUTH-SERVER", S::CONFLICT),
-            Self::PeopleOff => ("TB-SIGN-IN-OFF", S::CONFLICT),
+            Self::SsoOff => ("TB-SIGN-IN-OFF", S::CONFLICT),
             Self::SignInRules(_) => ("TB-SIGN-IN-RULES", S::UNPROCESSABLE_ENTITY),
             Self::PathUnknown => ("TB-ADMIN-PATH", S::NOT_FOUND),
             Self::PolicyUnknown { .. } => ("TB-ADMIN-POLICY-UNKNOWN", S::NOT_FOUND),
@@ -89,7 +89,7 @@ impl AdminRefusal {
             Self::Unwritable(_) => ("TB-POLICY-WRITE", S::CONFLICT),
             Self::PreconditionInvalid => ("TB-ADMIN-IF-MATCH", S::BAD_REQUEST),
             Self::PreconditionFailed { .. } => ("TB-ADMIN-REVISION", S::PRECONDITION_FAILED),
-            Self::ProgramsOff => ("TB-ADMIN-PROGRAMS-OFF", S::CONFLICT),
+            Self::StdioOff => ("TB-ADMIN-PROGRAMS-OFF", S::CONFLICT),
             Self::Query { .. } => ("TB-ADMIN-QUERY", S::BAD_REQUEST),
             Self::ReadersBusy => ("TB-ADMIN-READERS", S::SERVICE_UNAVAILABLE),
             Self::Rejected(_) => ("TB-ADMIN-REJECTED", S::BAD_REQUEST),
@@ -104,7 +104,7 @@ impl AdminRefusal {
             }
             Self::TypeUnsupported => ("TB-ADMIN-TYPE", S::UNSUPPORTED_MEDIA_TYPE),
             Self::Label => ("TB-ADMIN-LABEL", S::BAD_REQUEST),
-            Self::Person => ("TB-ADMIN-PERSON", S::BAD_REQUEST),
+            Self::User => ("TB-ADMIN-PERSON", S::BAD_REQUEST),
             Self::Reason => ("TB-ADMIN-REASON", S::BAD_REQUEST),
             Self::RequestUnknown => ("TB-ADMIN-REQUEST-UNKNOWN", S::NOT_FOUND),
             Self::NoAuditor { .. } | Self::Role { .. } => ("TB-ADMIN-ROLE", S::FORBIDDEN),
@@ -116,25 +116,25 @@ impl AdminRefusal {
             Self::SessionOver | Self::RoleOver => ("TB-ADMIN-SESSION", S::UNAUTHORIZED),
             Self::BreakGlass => ("TB-ADMIN-ROLE", S::FORBIDDEN),
             Self::RevisionUnknown => ("TB-ADMIN-REVISION-UNKNOWN", S::NOT_FOUND),
-            Self::RehearsalBusy => ("TB-ADMIN-READERS", S::SERVICE_UNAVAILABLE),
+            Self::ReplayBusy => ("TB-ADMIN-READERS", S::SERVICE_UNAVAILABLE),
             Self::NoProof(_) => ("TB-ADMIN-PROOF", S::NOT_FOUND),
             Self::Range => ("TB-ADMIN-RANGE", S::RANGE_NOT_SATISFIABLE),
-            Self::NotDecided(NotDecided::Alone | NotDecided::TooFew) => {
+            Self::NotDecided(ApprovalFailure::Alone | ApprovalFailure::TooFew) => {
                 ("TB-ADMIN-SECOND-PERSON", S::CONFLICT)
             }
             Self::TokenExpired => ("TB-ADMIN-TOKEN", S::UNAUTHORIZED),
             Self::ToolsChanged => ("TB-ADMIN-TOOLS-CHANGED", S::CONFLICT),
             Self::ToolUnknown { .. } => ("TB-ADMIN-TOOL-UNKNOWN", S::NOT_FOUND),
             Self::NotDecided(
-                NotDecided::NoRole
-                | NotDecided::Owner
-                | NotDecided::Twice
-                | NotDecided::Author
-                | NotDecided::Limited,
+                ApprovalFailure::NoRole
+                | ApprovalFailure::Owner
+                | ApprovalFailure::Twice
+                | ApprovalFailure::Author
+                | ApprovalFailure::Limited,
             ) => ("TB-ADMIN-NOT-YOURS", S::FORBIDDEN),
-            Self::NotDecided(NotDecided::Refused | NotDecided::Void | NotDecided::Outdated) => {
-                ("TB-ADMIN-REQUEST-VOID", S::CONFLICT)
-            }
+            Self::NotDecided(
+                ApprovalFailure::Refused | ApprovalFailure::Void | ApprovalFailure::Outdated,
+            ) => ("TB-ADMIN-REQUEST-VOID", S::CONFLICT),
             Self::Pending(_) => ("TB-ADMIN-SECOND-PERSON", S::ACCEPTED),
             Self::Configuration(..) | Self::PlanTooLarge(_) | Self::Source => {
                 ("TB-APPLY-INVALID", S::BAD_REQUEST)
@@ -164,7 +164,7 @@ impl AdminRefusal {
     }
 }
 
-impl IntoResponse for AdminRefusal {
+impl IntoResponse for AdminApiError {
     fn into_response(self) -> Response {
         let (code, status) = self.code_and_status();
         if let Self::Pending(pending) = self {

@@ -118,11 +118,11 @@ pub(super) fn policy_routes() -> Vec<AdminRoute> {
         post(
             "policies/{name}/rehearsal",
             Approve,
-            drafts::rehearse,
+            drafts::run_replay,
             "Replay the calls of the last `since` (`7d`) against a draft policy",
         )
         .takes::<AnyObject>()
-        .returns::<api::Rehearsal>(),
+        .returns::<api::ReplayReport>(),
         post(
             "policies/{name}/proposals",
             Approve,
@@ -259,15 +259,15 @@ pub(super) fn approval_routes() -> Vec<AdminRoute> {
             changes::setting,
             "Get the two-person approval setting",
         )
-        .returns::<api::SecondPersonSetting>(),
+        .returns::<api::TwoPersonSetting>(),
         put(
             "second-person",
             Administer,
             changes::set,
             "Change the two-person approval setting; 202 if that needs approval",
         )
-        .returns::<api::SecondPersonSetting>()
-        .responds::<api::SecondPersonSetting>(StatusCode::ACCEPTED),
+        .returns::<api::TwoPersonSetting>()
+        .responds::<api::TwoPersonSetting>(StatusCode::ACCEPTED),
         get(
             "approvals",
             Read,
@@ -477,7 +477,7 @@ pub(super) fn role_routes() -> Vec<AdminRoute> {
         )
         .returns::<api::RoleHolder>()
         .may_wait(),
-        get("sign-in", Read, sign_in::show, "Get the SSO rules").returns::<api::RulesInForce>(),
+        get("sign-in", Read, sign_in::show, "Get the SSO rules").returns::<api::ActiveSsoRules>(),
         put(
             "sign-in",
             Administer,
@@ -485,7 +485,7 @@ pub(super) fn role_routes() -> Vec<AdminRoute> {
             "Apply the body as the SSO rules",
         )
         .takes::<AnyObject>()
-        .returns::<api::RulesInForce>()
+        .returns::<api::ActiveSsoRules>()
         .may_wait(),
         get("sign-ins", Read, sign_in::list, "List SSO sign-ins").returns::<Vec<api::SignIn>>(),
         delete(

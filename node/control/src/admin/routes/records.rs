@@ -90,7 +90,7 @@ pub(super) fn evidence_routes() -> Vec<AdminRoute> {
             audit_files::list,
             "List the audit log's files",
         )
-        .returns::<api::BookFiles>(),
+        .returns::<api::AuditLogFiles>(),
         get(
             "audit/log/{*path}",
             Read,

@@ -21,7 +21,7 @@ const REFUSED_AGAIN_WITHIN: Duration = Duration::from_secs(10);
 
 /// The server of a call, and the owner of its grant.
 #[derive(Debug, PartialEq, Eq)]
-struct Borrower {
+struct TokenRequester {
     server: ServerId,
     owner: Option<String>,
     /// The ID of the server's connector, and whether each user has their own tokens there.
@@ -46,7 +46,7 @@ impl From<OAuthError> for NoToken {
     }
 }
 
-impl Borrower {
+impl TokenRequester {
     fn owner(&self) -> Result<String, NoToken> {
         self.owner.clone().ok_or_else(|| {
             no_token("the server needs a per-user token, but this grant has no owner")
@@ -66,7 +66,7 @@ impl Borrower {
 
 impl TokenBroker {
     /// `url` is the call's destination, if it is already determined.
-    fn borrower(&self, grant: GrantId, url: Option<&str>) -> Result<Borrower, NoToken> {
+    fn borrower(&self, grant: GrantId, url: Option<&str>) -> Result<TokenRequester, NoToken> {
         self.store.replica.read(|state| {
             let grant = state
                 .grant(&grant)
@@ -80,7 +80,7 @@ impl TokenBroker {
                 ));
             }
             let connector = connector.map(|connector| (connector.id, connector.each_owner));
-            Ok(Borrower {
+            Ok(TokenRequester {
                 server: grant.server,
                 owner: grant.owner.clone(),
                 connector,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollbook_state::command::{OAuthCommand, ServerId, SignInEnd, SignInId, Subject};
-use tollbook_state::{GATE_ACTOR, Micros, SignIn, limits};
+use tollbook_state::{GATEWAY_ACTOR, Micros, SignIn, limits};
 
 use super::{TOKENS_WITHIN, TokenBroker};
 use crate::oauth::client::Tokens;
@@ -49,7 +49,7 @@ impl TokenBroker {
         let subject = self
             .store
             .replica
-            .read(|state| state.person(owner)?.subject.clone());
+            .read(|state| state.sso_user(owner)?.subject.clone());
         let is_theirs = subject.is_some_and(|subject| {
             is_same_issuer(&subject.issuer, &provider.rules.provider.issuer)
         });
@@ -62,7 +62,7 @@ impl TokenBroker {
     /// issuer.
     pub(crate) fn stored_subject(&self, owner: &str, subject: &Subject) -> Option<Subject> {
         let replica = &self.store.replica;
-        let stored = replica.read(|state| state.person(owner)?.subject.clone())?;
+        let stored = replica.read(|state| state.sso_user(owner)?.subject.clone())?;
         (stored.id == subject.id && is_same_issuer(&stored.issuer, &subject.issuer))
             .then_some(stored)
     }
@@ -80,7 +80,7 @@ impl TokenBroker {
         let (slot, asked, fresh) = (
             TokenSlot::Provider(owner.to_owned()),
             self.store.now(),
-            self.people.account_check,
+            self.sso.account_check,
         );
         // The stored groups are invalid once the rules name another claim.
         let claim = provider.groups_claim();
@@ -91,15 +91,15 @@ impl TokenBroker {
             }
             stored => stored,
         };
-        let person = self
+        let sso_user = self
             .store
             .replica
-            .read(|state| state.person(owner).cloned());
-        let Some((stored, person)) = stored.zip(person) else {
+            .read(|state| state.sso_user(owner).cloned());
+        let Some((stored, sso_user)) = stored.zip(sso_user) else {
             return Ok(Err(SignInEnd::Closed));
         };
         let is_rechecked = stored.tokens.refresh.is_some();
-        let is_overdue = after(person.confirmed, provider.rules.grace.max(fresh)) < asked;
+        let is_overdue = after(sso_user.confirmed, provider.rules.grace.max(fresh)) < asked;
         if !is_rechecked && lacks_groups(&stored.tokens) {
             return Ok(Err(SignInEnd::Expired));
         } else if is_rechecked && (lacks_groups(&stored.tokens) || is_overdue) {
@@ -107,7 +107,7 @@ impl TokenBroker {
         }
         Ok(Ok(ConfirmedAccount {
             provider,
-            groups: person.groups,
+            groups: sso_user.groups,
             is_rechecked,
         }))
     }
@@ -142,7 +142,7 @@ impl TokenBroker {
                 policy: policy.map(|(_, policy)| policy.clone()).unwrap_or_default(),
                 servers,
                 rules: provider.revision,
-                access_ends: after(now, rules.access.min(self.people.access_max)).min(ends),
+                access_ends: after(now, rules.access.min(self.sso.access_max)).min(ends),
                 ends,
             }),
         })
@@ -203,7 +203,7 @@ impl TokenBroker {
 
     /// Ends a sign-in. Safe to repeat.
     pub(crate) async fn end(&self, id: SignInId, why: SignInEnd) -> Result<(), OAuthError> {
-        let actor = GATE_ACTOR.to_owned();
+        let actor = GATEWAY_ACTOR.to_owned();
         self.store
             .commit(OAuthCommand::End { actor, id, why })
             .await

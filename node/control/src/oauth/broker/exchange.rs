@@ -27,10 +27,11 @@ const PROVIDER_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Exchanged tokens, keyed by the credential with the user's own tokens and by audience. So no
 /// entry is usable after a sign-out, or by a later user with the same name.
-pub(super) type Exchanged = Mutex<HashMap<(CredentialId, String), Arc<ForAudience>>>;
+pub(super) type ExchangedTokenCache =
+    Mutex<HashMap<(CredentialId, String), Arc<ExchangedTokenEntry>>>;
 
 #[derive(Debug, Default)]
-pub(super) struct ForAudience {
+pub(super) struct ExchangedTokenEntry {
     tokens: Mutex<Option<Tokens>>,
     /// Locked by the one call that performs the exchange. Holds the last failure and when it
     /// expires.
@@ -83,7 +84,7 @@ impl TokenBroker {
         Ok(())
     }
 
-    fn for_audience(&self, own: CredentialId, audience: &str) -> Arc<ForAudience> {
+    fn for_audience(&self, own: CredentialId, audience: &str) -> Arc<ExchangedTokenEntry> {
         let mut all = self.exchanged.lock();
         if all.len() >= KEPT_MAX {
             let now = self.fetcher.clock.wall();

@@ -13,13 +13,13 @@ use tokio_util::sync::CancellationToken;
 
 use tollbook_raft::CommitError;
 use tollbook_state::CommandResult;
-use tollbook_state::command::{CredentialVersion, OAuthCommand, Person};
+use tollbook_state::command::{CredentialVersion, OAuthCommand, SsoUser};
 use tollbook_upstream::clock::Moment;
 
 use super::{TOKENS_WITHIN, TokenBroker};
 use crate::oauth::client::{GroupsSource, IssuerClient, Tokens};
 use crate::oauth::error::OAuthError;
-use crate::oauth::provider::{GroupsNow, Provider};
+use crate::oauth::provider::{Provider, RefreshedGroups};
 use crate::oauth::store::{StoredTokens, TokenSlot, is_applied};
 use crate::times::after;
 
@@ -214,18 +214,18 @@ impl Renewal {
         began: Moment,
     ) -> Result<Option<Vec<String>>, OAuthError> {
         let store = &self.broker.store;
-        let person = store
+        let sso_user = store
             .replica
-            .read(|state| state.person(self.slot.owner()?).cloned());
+            .read(|state| state.sso_user(self.slot.owner()?).cloned());
         let (
             Some(provider),
-            Some(Person {
+            Some(SsoUser {
                 subject: Some(subject),
                 groups,
                 confirmed,
                 ..
             }),
-        ) = (provider, person)
+        ) = (provider, sso_user)
         else {
             return Ok(None);
         };
@@ -242,7 +242,7 @@ impl Renewal {
             why: "a token refresh does not return it, so the user must sign in again",
         };
         let unknown = match told.unwrap_or(Err(OAuthError::Late)) {
-            Ok(GroupsNow::Listed {
+            Ok(RefreshedGroups::Listed {
                 groups: now,
                 in_id_token,
             }) => {
@@ -255,17 +255,17 @@ impl Renewal {
                 return Ok(Some(now));
             }
             Ok(_) if !tokens.has_groups_of(claim) => return Err(missing()),
-            Ok(GroupsNow::Missing) if is_renewed || groups.is_empty() => {
+            Ok(RefreshedGroups::Missing) if is_renewed || groups.is_empty() => {
                 return Ok(Some(Vec::new()));
             }
             // Either the user has left their last group, or only the initial ID token has the
             // claim.
-            Ok(GroupsNow::Missing | GroupsNow::NoSource)
+            Ok(RefreshedGroups::Missing | RefreshedGroups::NoSource)
                 if after(confirmed, provider.rules.grace) < store.now() =>
             {
                 return Err(missing());
             }
-            Ok(GroupsNow::Missing | GroupsNow::NoSource) => missing(),
+            Ok(RefreshedGroups::Missing | RefreshedGroups::NoSource) => missing(),
             Err(error) => error,
         };
         self.warn(

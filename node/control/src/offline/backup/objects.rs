@@ -37,7 +37,7 @@ type Digests = BTreeMap<(String, String), String>;
 
 /// The objects according to an audit log, since its newest `prune` record if it has one.
 #[derive(Default)]
-struct BookObjects {
+struct AuditLogObjects {
     /// The digest of all objects at that `prune` record.
     pruned: Option<String>,
     /// For each changed object, the digest before the first change and after the last.
@@ -62,7 +62,7 @@ pub(super) fn check(
     // A `prune` record replaces earlier records only if they are gone, and only if it is signed.
     let is_pruned = report.first_record > 0 && earlier.is_none();
     let records = Records::open(root, earlier.map_or(0, size));
-    let mut told = BookObjects::default();
+    let mut told = AuditLogObjects::default();
     for record in records.map_err(|source| io_error(root, source))? {
         let (index, record) = record?;
         if index < signed && begins_signed_backups(&record) {
@@ -101,7 +101,7 @@ fn digests(state: &State) -> Digests {
         .collect()
 }
 
-impl BookObjects {
+impl AuditLogObjects {
     fn read(&mut self, record: &[u8], may_stand: bool) {
         if may_stand && RecordKind::Prune.is_of(record) {
             let objects = serde_json::from_slice::<Objects>(record).ok();

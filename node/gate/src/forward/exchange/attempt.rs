@@ -16,7 +16,7 @@ use tollbook_upstream::{Outgoing, ReplyBody};
 use super::Exchange;
 use crate::answer::refusal::Refusal;
 use crate::answer::upstream_error;
-use crate::forward::classify::JudgedReply;
+use crate::forward::classify::ClassifiedResponse;
 use crate::forward::send::{authorize, send};
 
 /// The name under which an outcome records the server's OAuth token.
@@ -30,10 +30,10 @@ impl Exchange<'_> {
         outgoing: Outgoing,
         send_by: Moment,
         bearer: Option<&StoredCredential>,
-    ) -> Result<Response<ReplyBody>, JudgedReply> {
+    ) -> Result<Response<ReplyBody>, ClassifiedResponse> {
         let mut carried = Vec::from_iter(bearer.map(|sent| (CONNECTION.to_owned(), sent.version)));
         let sent = send(
-            self.gate,
+            self.gateway,
             self.grant,
             route,
             (outgoing, self.sent.record),
@@ -54,10 +54,10 @@ impl Exchange<'_> {
         route: &Route,
         mut outgoing: Outgoing,
         send_by: Moment,
-    ) -> Result<Response<ReplyBody>, JudgedReply> {
-        let (gate, grant) = (self.gate, self.grant);
+    ) -> Result<Response<ReplyBody>, ClassifiedResponse> {
+        let (gateway, grant) = (self.gateway, self.grant);
         let unsent = |reason| self.not_sent(&reason);
-        let bearer = authorize(gate, grant, &mut outgoing).map_err(unsent)?;
+        let bearer = authorize(gateway, grant, &mut outgoing).map_err(unsent)?;
         let first = self
             .attempt(route, outgoing.clone(), send_by, bearer.as_ref())
             .await?;
@@ -65,29 +65,29 @@ impl Exchange<'_> {
         let Some(refused) = bearer.filter(|_| first.status() == StatusCode::UNAUTHORIZED) else {
             return Ok(first);
         };
-        let replaced = gate.servers.broker.replace(grant.id, &refused);
-        let refusal = match tokio::time::timeout(send_by.left(gate.clock.moment()), replaced).await
-        {
-            Ok(Ok(false)) => return Ok(first),
-            Ok(Ok(true)) => {
-                first.into_body().read_on(&gate.tasks);
-                let again = async {
-                    let bearer = authorize(gate, grant, &mut outgoing).map_err(unsent)?;
-                    self.attempt(route, outgoing, send_by, bearer.as_ref())
-                        .await
-                };
-                match again.await {
-                    Err(judged) if judged.never_reached => judged.refusal(),
-                    ended => return ended,
+        let replaced = gateway.servers.broker.replace(grant.id, &refused);
+        let refusal =
+            match tokio::time::timeout(send_by.left(gateway.clock.moment()), replaced).await {
+                Ok(Ok(false)) => return Ok(first),
+                Ok(Ok(true)) => {
+                    first.into_body().read_on(&gateway.tasks);
+                    let again = async {
+                        let bearer = authorize(gateway, grant, &mut outgoing).map_err(unsent)?;
+                        self.attempt(route, outgoing, send_by, bearer.as_ref())
+                            .await
+                    };
+                    match again.await {
+                        Err(classified) if classified.never_reached => classified.refusal(),
+                        ended => return ended,
+                    }
                 }
-            }
-            Ok(Err(why)) => Refusal::NoToken(why),
-            Err(_late) => Refusal::PastAdmit,
-        };
+                Ok(Err(why)) => Refusal::NoToken(why),
+                Err(_late) => Refusal::PastAdmit,
+            };
         // The server has seen the call once, so the audit log must not say that it was never sent.
-        Err(JudgedReply {
+        Err(ClassifiedResponse {
             cause: Some(upstream_error::http(401)),
-            ..JudgedReply::new(Status::RpcError, Err(refusal))
+            ..ClassifiedResponse::new(Status::RpcError, Err(refusal))
         })
     }
 

@@ -42,13 +42,15 @@ impl SentParts {
 
     /// The HTTP method and body to send.
     pub(super) fn take_body(&self, call: Call, readers: &Readers) -> (Method, Bytes) {
-        let message = call.message().filter(|_| call.kind() == CallKind::Judged);
-        let is_judged = message.is_some();
+        let message = call
+            .message()
+            .filter(|_| call.kind() == CallKind::Evaluated);
+        let is_evaluated = message.is_some();
         let large = message.filter(|message| message.body_len() > KEPT_BYTES_MAX);
         let hashed = large.map(again).map(CallIdentity::Hashed);
         let (method, body) = call.into_body(readers);
         let body = Bytes::from(body);
-        if is_judged {
+        if is_evaluated {
             let kept = || CallIdentity::Body(body.clone());
             self.identity.get_or_init(|| hashed.unwrap_or_else(kept));
         }

@@ -7,7 +7,7 @@ use tollbook_state::limits::PAYLOAD_BYTES;
 
 use crate::call::Call;
 use crate::commitments::{Committer, WantedEvidence};
-use crate::decide::policies::Decided;
+use crate::decide::policies::BatchDecision;
 use crate::grants::Grant;
 use crate::record::uncaptured::why_missing;
 
@@ -17,7 +17,7 @@ pub(super) fn command(
     (version, mut sender): (u16, SenderEvidence),
     grant: &Grant,
     (calls, committers, wanted): (&[&Call], &[Option<Committer>], Vec<WantedEvidence>),
-    decided: Decided,
+    decided: BatchDecision,
 ) -> (Command, Vec<NotCaptured>) {
     let policy = decided.policy();
     let has_controls = decided.rulings.iter().any(|ruled| ruled.controls.is_some());

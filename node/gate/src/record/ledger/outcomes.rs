@@ -8,7 +8,7 @@ use tollbook_state::command::{
 };
 use tollbook_state::{CommandResult, State};
 
-use super::{Admitted, Ended, Ledger};
+use super::{Admitted, CallOutcome, Ledger};
 use crate::answer::refusal::Refusal;
 use crate::grants::Grant;
 use crate::inspect::Inspector;
@@ -21,7 +21,7 @@ impl Ledger {
         &self,
         grant: &Grant,
         admitted: Admitted,
-        ended: &mut Ended,
+        ended: &mut CallOutcome,
     ) -> Result<(), Refusal> {
         let handed = &ended.handed;
         let asks = handed.handles.last().copied().or(handed.again);
@@ -41,7 +41,7 @@ impl Ledger {
         &self,
         grant: &Grant,
         call: CallId,
-        ended: &mut Ended,
+        ended: &mut CallOutcome,
         inspector: Option<&Inspector>,
     ) -> Result<(), Refusal> {
         self.record_ending(grant, call, ended, None, inspector)
@@ -54,7 +54,7 @@ impl Ledger {
         &self,
         grant: &Grant,
         call: CallId,
-        ended: &mut Ended,
+        ended: &mut CallOutcome,
         asks: Option<Handle>,
         inspector: Option<&Inspector>,
     ) -> Result<u64, Refusal> {
@@ -142,7 +142,7 @@ impl Ledger {
     /// Stores the handles that a server issued to the grant, before the client receives them.
     async fn remember_handed(&self, grant: &Grant, handed: &[Handle]) -> Result<(), Refusal> {
         let new: Vec<Handle> = self.replica.read(|state| {
-            let is_new = |handle: &&Handle| !state.was_handed(&grant.id, handle);
+            let is_new = |handle: &&Handle| !state.owns_handle(&grant.id, handle);
             let known = state.version() >= HANDLES;
             let new = handed.iter().filter(is_new).copied();
             new.filter(|_| known).collect()
@@ -168,7 +168,7 @@ impl Ledger {
 
 /// Takes the response's payload out of `ended`, so that it is not copied.
 fn fields(
-    ended: &mut Ended,
+    ended: &mut CallOutcome,
     asks: Option<Handle>,
     inspector: Option<&Inspector>,
 ) -> Vec<OutcomeField> {

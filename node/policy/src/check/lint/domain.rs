@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::Placed;
 use crate::constant::Constant;
-use crate::decide::judge_value;
+use crate::decide::evaluate_value;
 use crate::json::{Kind, Value};
 use crate::model::{Condition, Predicate};
 use crate::number::Decimal;
@@ -81,9 +81,9 @@ impl<'d> Domain<'d> {
             return values.all(|value| asked(&further.read.test, *value) == Some(false));
         }
         let kinds = kinds(&self.conditions);
-        let judged = judged_kinds(further);
+        let evaluated = evaluated_kinds(further);
         // A value of a type that `further` cannot evaluate would be denied as indeterminate.
-        if kinds.and(judged) != kinds {
+        if kinds.and(evaluated) != kinds {
             return false;
         }
         let mut all = self.conditions.clone();
@@ -127,7 +127,7 @@ pub(super) fn asked(test: &Predicate, value: Value<'_>) -> Option<bool> {
     if let Predicate::Exists(wanted) = test {
         return Some(*wanted);
     }
-    judge_value(test, value)
+    evaluate_value(test, value)
 }
 
 /// Whether it is certain that no value satisfies all the conditions.
@@ -177,11 +177,11 @@ fn named<'d>(condition: Placed<'d, Condition>) -> Option<Vec<Value<'d>>> {
 fn kinds(conditions: &[Placed<'_, Condition>]) -> KindSet {
     conditions
         .iter()
-        .fold(KindSet::ALL, |kinds, one| kinds.and(judged_kinds(*one)))
+        .fold(KindSet::ALL, |kinds, one| kinds.and(evaluated_kinds(*one)))
 }
 
 /// The types that a condition can evaluate. They are the same for a test and its negation.
-fn judged_kinds(condition: Placed<'_, Condition>) -> KindSet {
+fn evaluated_kinds(condition: Placed<'_, Condition>) -> KindSet {
     let operand = condition.value.get("value");
     let mut test = &condition.read.test;
     if let Predicate::Not(inner) = test {

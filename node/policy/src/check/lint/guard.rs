@@ -15,7 +15,7 @@ use crate::path::Path;
 /// The most conditions on one path; with more, no samples are tried.
 const CONDITIONS_MAX: usize = 64;
 /// The budget of condition evaluations for one pattern, across all samples.
-const JUDGED_MAX: usize = 8_192;
+const EVALUATED_MAX: usize = 8_192;
 
 /// The rules of a tool that test one path.
 pub(super) struct Guard<'d> {
@@ -23,7 +23,7 @@ pub(super) struct Guard<'d> {
     /// The `deny_if` rules that test no other path.
     deny_if: Vec<Vec<&'d Predicate>>,
     /// The number of condition evaluations so far.
-    judged: Cell<usize>,
+    evaluated: Cell<usize>,
 }
 
 impl<'d> Guard<'d> {
@@ -45,13 +45,13 @@ impl<'d> Guard<'d> {
         (cheap && count <= CONDITIONS_MAX).then_some(Self {
             require,
             deny_if,
-            judged: Cell::new(0),
+            evaluated: Cell::new(0),
         })
     }
 
     /// Whether the text passes all rules that test only this path.
     pub(super) fn passes(&self, text: &str) -> bool {
-        let Some(json) = string(text).filter(|_| self.may_judge()) else {
+        let Some(json) = string(text).filter(|_| self.may_evaluate()) else {
             return false;
         };
         let value = json.root();
@@ -61,21 +61,21 @@ impl<'d> Guard<'d> {
 
     /// Whether a `deny_if` that tests only this path denies the text.
     pub(super) fn denies(&self, text: &str) -> bool {
-        let json = string(text).filter(|_| self.may_judge());
+        let json = string(text).filter(|_| self.may_evaluate());
         json.is_none_or(|json| self.denies_json(&json))
     }
 
     /// Charges the budget as if every condition were evaluated. Returns false once it is spent.
-    fn may_judge(&self) -> bool {
+    fn may_evaluate(&self) -> bool {
         let all = self.require.len() + self.deny_if.iter().map(Vec::len).sum::<usize>();
-        let judged = self.judged.get() + all;
-        self.judged.set(judged);
-        judged <= JUDGED_MAX
+        let evaluated = self.evaluated.get() + all;
+        self.evaluated.set(evaluated);
+        evaluated <= EVALUATED_MAX
     }
 
     /// The number of condition evaluations so far.
-    pub(super) fn judged(&self) -> usize {
-        self.judged.get()
+    pub(super) fn evaluated(&self) -> usize {
+        self.evaluated.get()
     }
 
     fn denies_json(&self, json: &Json) -> bool {

@@ -17,22 +17,22 @@ use crate::path::PathStep;
 use crate::placeholder::placeholders;
 
 /// A description of a problem with a text, and advice on fixing it.
-type Oddity = (&'static str, &'static str);
+type LiteralProblem = (&'static str, &'static str);
 
 const TYPE_AGAIN: &str = "strings are compared exactly; retype it instead of pasting it";
-const WILDCARD: Oddity = (
+const WILDCARD: LiteralProblem = (
     "looks like a pattern, but is compared literally here",
     "list each value, or use `regex`",
 );
-const NAME_PATTERN: Oddity = (
+const NAME_PATTERN: LiteralProblem = (
     "looks like a pattern, but names cannot contain wildcards",
     "names are compared exactly; list each name separately",
 );
-const QUOTES: Oddity = (
+const QUOTES: LiteralProblem = (
     "has quotes as part of the text",
     "strings are compared exactly; remove the quotes",
 );
-const VARIABLE: Oddity = (
+const VARIABLE: LiteralProblem = (
     "looks like a variable, but variables are not expanded",
     "write the value itself",
 );
@@ -104,7 +104,7 @@ fn condition<'d>(findings: &mut Findings<'d>, condition: Placed<'d, Condition>) 
             condition.read.path.steps.iter().find_map(odd_key)
         });
     }
-    let odd: fn(&str) -> Option<Oddity> = match condition.read.operator {
+    let odd: fn(&str) -> Option<LiteralProblem> = match condition.read.operator {
         Operator::Eq | Operator::Neq | Operator::In | Operator::NotIn => odd_value,
         Operator::Contains | Operator::NotContains => odd_part,
         Operator::Regex | Operator::NotRegex => odd_pattern,
@@ -132,7 +132,11 @@ fn condition<'d>(findings: &mut Findings<'d>, condition: Placed<'d, Condition>) 
     }
 }
 
-fn check<'d>(findings: &mut Findings<'d>, place: Value<'d>, odd: impl Fn(&str) -> Option<Oddity>) {
+fn check<'d>(
+    findings: &mut Findings<'d>,
+    place: Value<'d>,
+    odd: impl Fn(&str) -> Option<LiteralProblem>,
+) {
     if !findings.is_full(Severity::Warning)
         && let Some(text) = place.as_str()
         && let Some((fault, help)) = odd(&text)
@@ -142,7 +146,7 @@ fn check<'d>(findings: &mut Findings<'d>, place: Value<'d>, odd: impl Fn(&str) -
     }
 }
 
-fn odd_tool_name(name: &str) -> Option<Oddity> {
+fn odd_tool_name(name: &str) -> Option<LiteralProblem> {
     let prefixed = (
         "has the prefix that a client adds, which the gateway never sees",
         "write the name as the server lists it in `tools/list`",
@@ -157,7 +161,7 @@ fn odd_tool_name(name: &str) -> Option<Oddity> {
         .or_else(|| has_odd_dash(name).then_some((DASH, TYPE_AGAIN)))
 }
 
-fn odd_name(name: &str) -> Option<Oddity> {
+fn odd_name(name: &str) -> Option<LiteralProblem> {
     if name.contains(['*', '?', '|', '^', '%']) || name.ends_with('$') {
         return Some(NAME_PATTERN);
     }
@@ -182,7 +186,7 @@ fn is_sql_pattern(text: &str) -> bool {
 }
 
 /// Checks a text that is compared as a whole.
-fn odd_value(text: &str) -> Option<Oddity> {
+fn odd_value(text: &str) -> Option<LiteralProblem> {
     let is_word = text.contains(char::is_alphanumeric);
     if is_word && text.trim() != text {
         return Some((
@@ -216,12 +220,12 @@ fn odd_value(text: &str) -> Option<Oddity> {
     variable(text).or_else(|| odd_part(text))
 }
 
-fn variable(text: &str) -> Option<Oddity> {
+fn variable(text: &str) -> Option<LiteralProblem> {
     placeholders(text).next().map(|_| VARIABLE)
 }
 
 /// Checks a text that is searched for as a substring, so leading and trailing spaces are allowed.
-fn odd_part(text: &str) -> Option<Oddity> {
+fn odd_part(text: &str) -> Option<LiteralProblem> {
     if placeholders(text).any(|name| !SHELL_VARIABLES.contains(&name)) {
         return Some(VARIABLE);
     }
@@ -236,7 +240,7 @@ fn odd_part(text: &str) -> Option<Oddity> {
         .or_else(|| pasted(text))
 }
 
-fn odd_pattern(pattern: &str) -> Option<Oddity> {
+fn odd_pattern(pattern: &str) -> Option<LiteralProblem> {
     let flags = pattern.trim_end_matches(['g', 'i', 'm', 's', 'u']);
     let has_slashes = flags.len() > 2 && flags.starts_with('/') && flags.ends_with('/');
     let is_literal = matches!(
@@ -271,7 +275,7 @@ fn odd_pattern(pattern: &str) -> Option<Oddity> {
 }
 
 /// Detects stray characters from pasting out of spreadsheets, email clients and web pages.
-fn pasted(text: &str) -> Option<Oddity> {
+fn pasted(text: &str) -> Option<LiteralProblem> {
     let is_latin = |c: char| c.is_ascii_alphabetic();
     let is_look_alike =
         |c: char| matches!(u32::from(c), 0x391..=0x52f | 0xff21..=0xff5a) && c != 'μ';

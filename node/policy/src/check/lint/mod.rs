@@ -9,10 +9,10 @@ mod guard;
 mod limits;
 mod literals;
 mod pattern;
+mod policy_wide;
 mod rules;
 mod subject;
 mod texts;
-mod whole;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -116,7 +116,7 @@ pub(super) fn lint<'d>(
         .zip(&document.tools)
         .map(|(entry, tool)| LintedTool::of(entry, tool))
         .collect();
-    whole::lint(findings, root, document, &entries, &hidden);
+    policy_wide::lint(findings, root, document, &entries, &hidden);
     literals::tool_names(findings, root);
     limits::lint(findings, &entries, &hidden);
     control::lint(findings, &entries, is_brought);

@@ -11,7 +11,7 @@ use super::guard::{Guard, GuardCondition, all_conditions};
 use super::subject::TextMeaning;
 use super::texts::{and, find_open};
 use crate::check::fields::shortened;
-use crate::finding::{Findings, Spot, code};
+use crate::finding::{Findings, SourceLocation, code};
 use crate::goregex::{GoRegex, Hole, ParsedPattern};
 use crate::json::Value;
 use crate::model::Predicate;
@@ -29,7 +29,7 @@ const LISTED_MAX: usize = 8;
 const CONDITIONS_MAX: usize = 1_024;
 /// The budget of condition evaluations across all samples. Once it is spent, the remaining patterns
 /// are skipped: such a policy already has too many warnings to read.
-const JUDGED_MAX: usize = 20_000;
+const EVALUATED_MAX: usize = 20_000;
 
 /// Lints each distinct pattern of a policy once.
 pub(super) struct Patterns<'d> {
@@ -37,11 +37,11 @@ pub(super) struct Patterns<'d> {
     counts: BTreeMap<(bool, Cow<'d, str>), usize>,
     seen: BTreeSet<(bool, Cow<'d, str>)>,
     /// The number of condition evaluations spent on samples.
-    judged: usize,
+    evaluated: usize,
 }
 
 /// One pattern and the context in which it is used.
-struct Subjected<'d, 'g> {
+struct LintedPattern<'d, 'g> {
     value: Value<'d>,
     in_require: bool,
     path: &'d str,
@@ -63,7 +63,7 @@ impl<'d> Patterns<'d> {
         Self {
             counts,
             seen: BTreeSet::new(),
-            judged: 0,
+            evaluated: 0,
         }
     }
 
@@ -76,7 +76,7 @@ impl<'d> Patterns<'d> {
             let Some(value) = condition.value.get("value") else {
                 continue;
             };
-            if self.judged >= JUDGED_MAX || self.seen.contains(&key) {
+            if self.evaluated >= EVALUATED_MAX || self.seen.contains(&key) {
                 continue;
             }
             let Some(guard) = Guard::of(entry, &condition.read.path) else {
@@ -86,7 +86,7 @@ impl<'d> Patterns<'d> {
                 continue;
             };
             let count = self.counts.get(&key).copied().unwrap_or(1);
-            let subjected = Subjected {
+            let subjected = LintedPattern {
                 value,
                 in_require: part.in_require,
                 path: &condition.read.path.text,
@@ -107,7 +107,7 @@ impl<'d> Patterns<'d> {
                 subjected.denylist(findings);
             }
             subjected.ascii(findings, is_allowlist);
-            self.judged += guard.judged() + 1;
+            self.evaluated += guard.evaluated() + 1;
             self.seen.insert(key);
         }
     }
@@ -154,7 +154,7 @@ fn listed<'d>(part: GuardCondition<'d>) -> Option<PatternCondition<'d>> {
     })
 }
 
-impl<'d> Subjected<'d, '_> {
+impl<'d> LintedPattern<'d, '_> {
     /// Checks an allowlist, which should match the whole text.
     fn allowlist(&self, findings: &mut Findings<'d>) {
         let start = self.shape.is_anchored_start();
@@ -304,7 +304,7 @@ impl<'d> Subjected<'d, '_> {
             };
             let help = format!("{help}{}", self.elsewhere);
             let spot = match find_open(self.pattern) {
-                Some(part) => Spot::within(self.value, &part),
+                Some(part) => SourceLocation::within(self.value, &part),
                 None => self.value.into(),
             };
             findings.warning(code::WARN_ANYTHING, spot, message, help);

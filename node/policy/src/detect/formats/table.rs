@@ -2,10 +2,10 @@
 //! name.
 
 use super::Alphabet::{self, Alnum, Base64, Digits, Dotted, Hex, Path, Upper, Url, Word};
-use super::Prefixed;
+use super::PrefixedFormat;
 
 /// The formats of `secrets`, in addition to private keys and JSON Web Tokens.
-pub(super) const FIRST_LIST: &[Prefixed] = &[
+pub(super) const FIRST_LIST: &[PrefixedFormat] = &[
     // AWS
     ("AKIA", Upper, 16),
     ("ASIA", Upper, 16),
@@ -40,7 +40,7 @@ pub(super) const FIRST_LIST: &[Prefixed] = &[
 ];
 
 /// The formats that `secrets_v2` adds.
-pub(super) const SECOND_LIST: &[Prefixed] = &[
+pub(super) const SECOND_LIST: &[PrefixedFormat] = &[
     // 1Password
     ("ops_eyJ", Base64, 40),
     ("A3-", Url, 34),
@@ -366,7 +366,7 @@ pub(super) const SECOND_LIST: &[Prefixed] = &[
 
 /// Formats of `secrets_v2` with a marker inside, each with the alphabet and minimum length of the
 /// part before the marker.
-pub(super) const MARKED: &[(Alphabet, usize, Prefixed)] = &[
+pub(super) const MARKED: &[(Alphabet, usize, PrefixedFormat)] = &[
     // Azure services and Azure DevOps
     (Base64, 40, ("JQQJ9", Base64, 16)),
     // Firebase Cloud Messaging

@@ -1,6 +1,6 @@
 //! Generates policies that use the whole language, and calls that mostly exercise their rules.
 
-use tollbook_fuzz::{Dice, Tree};
+use tollbook_fuzz::{SeededRng, Tree};
 
 use super::naive::{Step, steps};
 use super::place::{HOSTS, PATTERNS};
@@ -108,12 +108,16 @@ fn object<const N: usize>(members: [(&str, Option<Tree>); N]) -> Tree {
     Tree::Object(there.collect())
 }
 
-fn some_of<T>(dice: &mut Dice, most: usize, mut make: impl FnMut(&mut Dice) -> T) -> Vec<T> {
+fn some_of<T>(
+    dice: &mut SeededRng,
+    most: usize,
+    mut make: impl FnMut(&mut SeededRng) -> T,
+) -> Vec<T> {
     let count = 1 + dice.below(most);
     (0..count).map(|_| make(dice)).collect()
 }
 
-fn scalar(dice: &mut Dice) -> Tree {
+fn scalar(dice: &mut SeededRng) -> Tree {
     match dice.below(10) {
         0..4 => number(dice.pick(&EXACT)),
         4..8 => string(dice.pick(&TEXTS)),
@@ -122,7 +126,7 @@ fn scalar(dice: &mut Dice) -> Tree {
 }
 
 /// A random argument value.
-fn value(dice: &mut Dice, depth: usize) -> Tree {
+fn value(dice: &mut SeededRng, depth: usize) -> Tree {
     match dice.below(20) {
         0 => Tree::Null,
         1 => number(dice.pick(&AMBIGUOUS)),
@@ -151,7 +155,7 @@ fn add(members: &mut Vec<(String, Tree)>, key: &str, value: Tree) {
 }
 
 /// Mostly the first of a group of keys that fold together.
-fn key(dice: &mut Dice) -> &'static str {
+fn key(dice: &mut SeededRng) -> &'static str {
     let group = KEYS[dice.below(KEYS.len())];
     if dice.percent(90) {
         group[0]
@@ -208,7 +212,7 @@ const PATHS: [&str; 34] = [
 ];
 
 /// A listed URL with up to two of its parts altered.
-fn url(dice: &mut Dice) -> String {
+fn url(dice: &mut SeededRng) -> String {
     let [mut scheme, mut host, mut port, mut path] = ADDRESSES[dice.below(ADDRESSES.len())];
     let (mut before, mut slashes, mut user) = ("", "://", "");
     for _ in 0..dice.below(3) {
@@ -225,7 +229,7 @@ fn url(dice: &mut Dice) -> String {
     format!("{before}{scheme}{slashes}{user}{host}{port}{path}")
 }
 
-fn path(dice: &mut Dice) -> String {
+fn path(dice: &mut SeededRng) -> String {
     let starts = [
         "",
         "src/",
@@ -254,7 +258,7 @@ fn path(dice: &mut Dice) -> String {
 }
 
 /// A path to a value, as a policy writes it.
-fn args_path(dice: &mut Dice, may_go_through_all: bool) -> String {
+fn args_path(dice: &mut SeededRng, may_go_through_all: bool) -> String {
     let mut path = String::from("args");
     let length = match dice.below(20) {
         0 => 0,
@@ -271,7 +275,7 @@ fn args_path(dice: &mut Dice, may_go_through_all: bool) -> String {
                 if bare && dice.percent(80) {
                     path.push_str(&format!(".{key}"));
                 } else {
-                    let quoted = string(key).write(tollbook_fuzz::Spelling::Plain);
+                    let quoted = string(key).write(tollbook_fuzz::EncodingStyle::Plain);
                     path.push_str(&format!("[{quoted}]"));
                 }
             }
@@ -282,7 +286,7 @@ fn args_path(dice: &mut Dice, may_go_through_all: bool) -> String {
     path
 }
 
-fn operand(dice: &mut Dice, operator: &str) -> Option<Tree> {
+fn operand(dice: &mut SeededRng, operator: &str) -> Option<Tree> {
     let strings = |texts: Vec<&str>| Tree::Array(texts.into_iter().map(string).collect());
     Some(match operator {
         "eq" | "neq" => match dice.below(5) {
@@ -310,7 +314,7 @@ fn operand(dice: &mut Dice, operator: &str) -> Option<Tree> {
     })
 }
 
-fn condition(dice: &mut Dice) -> Tree {
+fn condition(dice: &mut SeededRng) -> Tree {
     let operator = dice.pick(&OPERATORS);
     object([
         ("path", Some(string(&args_path(dice, true)))),
@@ -319,8 +323,8 @@ fn condition(dice: &mut Dice) -> Tree {
     ])
 }
 
-fn rules(dice: &mut Dice, present: usize) -> Option<Tree> {
-    let rule = |dice: &mut Dice| {
+fn rules(dice: &mut SeededRng, present: usize) -> Option<Tree> {
+    let rule = |dice: &mut SeededRng| {
         let most = if dice.percent(60) { 1 } else { 3 };
         let conditions = Tree::Array(some_of(dice, most, condition));
         object([("conditions", Some(conditions)), ("on_deny", message(dice))])
@@ -329,13 +333,13 @@ fn rules(dice: &mut Dice, present: usize) -> Option<Tree> {
         .then(|| Tree::Array(some_of(dice, 2, rule)))
 }
 
-fn message(dice: &mut Dice) -> Option<Tree> {
+fn message(dice: &mut SeededRng) -> Option<Tree> {
     dice.percent(50)
         .then(|| string(dice.pick(&["no", "nein \"é\"", "out\nof it"])))
 }
 
 /// Random limits on counters taken from `left`.
-fn limits(dice: &mut Dice, left: &mut Vec<[&'static str; 3]>) -> Option<Tree> {
+fn limits(dice: &mut SeededRng, left: &mut Vec<[&'static str; 3]>) -> Option<Tree> {
     if dice.percent(60) {
         return None;
     }
@@ -372,7 +376,7 @@ fn limits(dice: &mut Dice, left: &mut Vec<[&'static str; 3]>) -> Option<Tree> {
     (!limits.is_empty()).then_some(Tree::Array(limits))
 }
 
-fn tool(dice: &mut Dice, left: &mut Vec<[&'static str; 3]>, is_star: bool) -> Tree {
+fn tool(dice: &mut SeededRng, left: &mut Vec<[&'static str; 3]>, is_star: bool) -> Tree {
     let only = (!is_star && dice.percent(12)).then(|| {
         let count = 4 + dice.below(KEYS.len() - 4);
         let mut names: Vec<&str> = KEYS.iter().map(|group| group[0]).collect();
@@ -390,7 +394,7 @@ fn tool(dice: &mut Dice, left: &mut Vec<[&'static str; 3]>, is_star: bool) -> Tr
     ])
 }
 
-fn methods(dice: &mut Dice) -> Option<Tree> {
+fn methods(dice: &mut SeededRng) -> Option<Tree> {
     let names = [
         "resources/*",
         "prompts/get",
@@ -414,7 +418,7 @@ fn methods(dice: &mut Dice) -> Option<Tree> {
         .then(|| object([("allow", Some(allow)), ("deny", Some(deny))]))
 }
 
-pub(crate) fn policy(dice: &mut Dice) -> Tree {
+pub(crate) fn policy(dice: &mut SeededRng) -> Tree {
     let mut counters = Vec::new();
     for counter in COUNTERS {
         for window in WINDOWS {
@@ -457,7 +461,7 @@ pub(crate) fn policy(dice: &mut Dice) -> Tree {
 }
 
 /// A tool and its arguments; half of them are made for the policy's conditions.
-pub(crate) fn call(dice: &mut Dice, policy: &Tree) -> (&'static str, Option<Tree>) {
+pub(crate) fn call(dice: &mut SeededRng, policy: &Tree) -> (&'static str, Option<Tree>) {
     let tool = match dice.below(12) {
         at @ 0..7 => TOOLS[at],
         at => ["t", "u", "a/b~c"][at % 3],
@@ -502,7 +506,7 @@ pub(crate) fn call(dice: &mut Dice, policy: &Tree) -> (&'static str, Option<Tree
 }
 
 /// A value that is usually relevant to the condition.
-fn near(dice: &mut Dice, condition: &Tree) -> Tree {
+fn near(dice: &mut SeededRng, condition: &Tree) -> Tree {
     let operator = text(condition, "op");
     let operand = condition.get("value");
     match (&*operator, operand) {
@@ -523,7 +527,7 @@ fn near(dice: &mut Dice, condition: &Tree) -> Tree {
 }
 
 /// Puts a value at the path `steps`, unless a value of another type blocks the path.
-fn put(dice: &mut Dice, into: &mut Tree, steps: &[Step], value: Tree) {
+fn put(dice: &mut SeededRng, into: &mut Tree, steps: &[Step], value: Tree) {
     let Some((step, rest)) = steps.split_first() else {
         if !matches!(into, Tree::Object(members) if !members.is_empty()) {
             *into = value;

@@ -221,8 +221,8 @@ fn truths(condition: &Tree, args: Option<&Tree>) -> (Vec<Truth>, bool) {
     let op = text(condition, "op");
     let ends = read(args, &steps(&text(condition, "path")));
     let hit_empty = ends.iter().any(|end| matches!(end, End::Nowhere));
-    let judged = ends.iter().filter(|end| !matches!(end, End::Nowhere));
-    let truths = judged.map(|end| judge(&op, condition.get("value"), end));
+    let evaluated = ends.iter().filter(|end| !matches!(end, End::Nowhere));
+    let truths = evaluated.map(|end| evaluate(&op, condition.get("value"), end));
     (truths.collect(), hit_empty)
 }
 
@@ -297,7 +297,7 @@ fn read<'d>(here: Option<&'d Tree>, steps: &[Step]) -> Vec<End<'d>> {
     }
 }
 
-fn judge(op: &str, operand: Option<&Tree>, end: &End<'_>) -> Truth {
+fn evaluate(op: &str, operand: Option<&Tree>, end: &End<'_>) -> Truth {
     let value = match *end {
         End::Doubt | End::Nowhere => return Indeterminate,
         End::Absent if op == "exists" => return truth(operand == Some(&Tree::Bool(false))),
@@ -329,8 +329,8 @@ fn holds(op: &str, operand: &Tree, value: &Tree) -> Option<bool> {
         }
         "in" | "not_in" => {
             let members = operand.elements();
-            let judged = members.iter().any(|member| kind(member) == kind(value));
-            judged.then(|| members.iter().any(|member| equal(value, member)) == (op == "in"))?
+            let evaluated = members.iter().any(|member| kind(member) == kind(value));
+            evaluated.then(|| members.iter().any(|member| equal(value, member)) == (op == "in"))?
         }
         "contains" | "not_contains" => {
             let found = match (value, operand) {

@@ -26,7 +26,7 @@ pub(super) fn hours_between(earlier: u64, later: u64) -> usize {
 }
 
 /// One encoded counter, evaluated as of a given hour.
-struct StoredSum<'p> {
+struct EncodedLabelCounter<'p> {
     label: &'p [u8],
     total: u64,
     /// The amount for the given hour and its byte range, if the counter has one.
@@ -47,7 +47,7 @@ fn first(packed: &[u8]) -> usize {
 }
 
 /// Decodes the counter at offset `at`; `None` at the end.
-fn sum_at(packed: &[u8], at: usize, now: u64) -> Option<StoredSum<'_>> {
+fn sum_at(packed: &[u8], at: usize, now: u64) -> Option<EncodedLabelCounter<'_>> {
     let place = |rest: &[u8]| packed.len().saturating_sub(rest.len());
     let rest = packed.get(at..).filter(|rest| !rest.is_empty())?;
     let ((label, _since, hour, count), mut rest) =
@@ -64,7 +64,7 @@ fn sum_at(packed: &[u8], at: usize, now: u64) -> Option<StoredSum<'_>> {
         }
         rest = after;
     }
-    Some(StoredSum {
+    Some(EncodedLabelCounter {
         label,
         total,
         present,
@@ -72,7 +72,7 @@ fn sum_at(packed: &[u8], at: usize, now: u64) -> Option<StoredSum<'_>> {
     })
 }
 
-fn sums(packed: &[u8], now: u64) -> impl Iterator<Item = StoredSum<'_>> {
+fn sums(packed: &[u8], now: u64) -> impl Iterator<Item = EncodedLabelCounter<'_>> {
     let first = sum_at(packed, first(packed), now);
     core::iter::successors(first, move |sum| sum_at(packed, sum.end, now))
 }

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use super::esc;
 use crate::evidence::show::{count, plural};
-use crate::evidence::tally::{CallsByName, Timeline, VerdictCounts};
+use crate::evidence::tally::{CallsByName, DecisionCounts, Timeline};
 use crate::evidence::time;
 
 /// The most names that a chart shows.
@@ -58,7 +58,7 @@ pub(super) fn most(
 }
 
 /// A ring of allowed and denied calls.
-pub(super) fn decisions(out: &mut dyn Write, calls: VerdictCounts) -> io::Result<()> {
+pub(super) fn decisions(out: &mut dyn Write, calls: DecisionCounts) -> io::Result<()> {
     if calls.total() == 0 {
         return Ok(());
     }

@@ -7,7 +7,7 @@ use super::{chart, esc};
 use crate::evidence::Evidence;
 use crate::evidence::show::count;
 use crate::evidence::summary::{SERVERS_MAX, SummaryPage};
-use crate::report::BookVerdict;
+use crate::report::VerificationResult;
 
 const SIGN: &str = "\
 <div class=\"sign\">
@@ -50,12 +50,12 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
 fn result(evidence: &Evidence, summary: &SummaryPage, out: &mut dyn Write) -> io::Result<()> {
     let report = &evidence.report;
     let class = match report.verdict {
-        BookVerdict::Valid => "good",
-        BookVerdict::Exceptions => "look",
-        BookVerdict::Diverged
-        | BookVerdict::Incomplete
-        | BookVerdict::Tampered
-        | BookVerdict::Unreadable => "bad",
+        VerificationResult::Valid => "good",
+        VerificationResult::Exceptions => "look",
+        VerificationResult::Diverged
+        | VerificationResult::Incomplete
+        | VerificationResult::Tampered
+        | VerificationResult::Unreadable => "bad",
     };
     write!(
         out,

@@ -18,7 +18,7 @@ use crate::partial::PartialSelection;
 use crate::partial::gaps::GapRoots;
 use crate::read::fields::Fields;
 use crate::read::{IntentDecision, RecordKind, RecordView};
-use crate::report::{Covered, Report};
+use crate::report::{CheckpointCoverage, Report};
 use crate::tree::leaf_hash;
 
 /// Decides which records are exported.
@@ -177,8 +177,8 @@ impl<'s> PartialPlan<'s> {
 
 const fn signed_size(report: &Report) -> u64 {
     match report.covered {
-        Covered::To { size, .. } => size,
-        Covered::NoQuorum | Covered::Nothing => 0,
+        CheckpointCoverage::To { size, .. } => size,
+        CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing => 0,
     }
 }
 

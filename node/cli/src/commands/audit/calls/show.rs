@@ -9,7 +9,7 @@ use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, STORED};
 use super::listing::TimedCall;
 use super::not_searched;
 use super::source::{self, CallSource, CallSourceArgs, KEY_HELP};
-use crate::call_story::story;
+use crate::call_details::story;
 use crate::client::ClientError;
 use crate::commands::{Exit, Failure, Output, note, out};
 

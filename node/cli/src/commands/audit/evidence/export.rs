@@ -144,7 +144,7 @@ fn take_census(args: &Export, selection: &PartialSelection) -> Result<(), Failur
 
 /// Why fetching and encrypting payloads stopped.
 #[derive(Debug, thiserror::Error)]
-enum PayloadsStopped {
+enum PayloadExportError {
     #[error(transparent)]
     Node(#[from] ClientError),
     #[error(transparent)]
@@ -164,12 +164,12 @@ fn add_payloads(
             if lines.is_multiple_of(PROGRESS_EVERY) {
                 note(&format!("encrypted {lines} payloads so far"));
             }
-            sink.line(line).map_err(PayloadsStopped::Package)
+            sink.line(line).map_err(PayloadExportError::Package)
         })
     });
     let totals = totals.map_err(|stopped| match stopped {
-        PayloadsStopped::Node(error) => error.into(),
-        PayloadsStopped::Package(error) => failure(Exit::Failed, error),
+        PayloadExportError::Node(error) => error.into(),
+        PayloadExportError::Package(error) => failure(Exit::Failed, error),
     })?;
     let s = if totals.included == 1 { "" } else { "s" };
     let included = totals.included;

@@ -14,7 +14,7 @@ use super::StepResult;
 use super::coverage::Coverages;
 use crate::commands::findings::shown;
 use crate::commands::policy::FILE_BYTES_MAX;
-use crate::commands::policy::call::{ALLOW, DENY, MALFORMED, MalformedCall, TrialCall};
+use crate::commands::policy::call::{ALLOW, DENY, MALFORMED, MalformedCall, OfflineCall};
 
 /// Findings of one file that are listed.
 const FINDINGS_MAX: usize = 200;
@@ -44,7 +44,7 @@ pub(super) struct TestCase {
 /// One call and what is expected of it.
 #[derive(Debug)]
 pub(super) struct TestStep {
-    pub(super) call: Result<TrialCall, MalformedCall>,
+    pub(super) call: Result<OfflineCall, MalformedCall>,
     pub(super) line: u32,
     pub(super) expect: Expect,
 }
@@ -329,9 +329,9 @@ impl<'d> CaseReader<'d> {
 
     /// Parses a call. An object must be a valid call; a string holds raw text, which may be
     /// malformed.
-    fn call(&mut self, value: Value<'d>) -> Option<Result<TrialCall, MalformedCall>> {
+    fn call(&mut self, value: Value<'d>) -> Option<Result<OfflineCall, MalformedCall>> {
         if let Some(text) = value.as_str() {
-            return Some(TrialCall::read(text.into_owned().into_bytes()));
+            return Some(OfflineCall::read(text.into_owned().into_bytes()));
         }
         if value.kind() != Kind::Object {
             let wanted = "an object, or the text of a call in a string";
@@ -343,7 +343,7 @@ impl<'d> CaseReader<'d> {
         if self.found.len() > before {
             return None;
         }
-        let call = TrialCall::read(value.raw().as_bytes().to_vec());
+        let call = OfflineCall::read(value.raw().as_bytes().to_vec());
         if let Err(fault) = &call {
             let message = fault.line().message.unwrap_or_default();
             let help = "to expect `malformed`, write the call's text as a string".to_owned();

@@ -97,11 +97,11 @@ impl Coverage {
                 at.insert(&condition.row.pointer, condition.truth);
             }
         }
-        for judged in &mut self.conditions {
-            match at.get(&*judged.pointer) {
-                Some(Truth::True) => judged.held += 1,
-                Some(Truth::False) => judged.failed += 1,
-                Some(Truth::Indeterminate) => judged.indeterminate += 1,
+        for evaluated in &mut self.conditions {
+            match at.get(&*evaluated.pointer) {
+                Some(Truth::True) => evaluated.held += 1,
+                Some(Truth::False) => evaluated.failed += 1,
+                Some(Truth::Indeterminate) => evaluated.indeterminate += 1,
                 None => {}
             }
         }
@@ -131,9 +131,9 @@ impl Coverage {
 
     /// Conditions that were evaluated, but were never true or always true.
     pub(super) fn one_sided(&self) -> impl Iterator<Item = &ConditionCoverage> {
-        self.conditions.iter().filter(|judged| {
-            let other = judged.failed + judged.indeterminate;
-            (judged.held == 0) != (other == 0)
+        self.conditions.iter().filter(|evaluated| {
+            let other = evaluated.failed + evaluated.indeterminate;
+            (evaluated.held == 0) != (other == 0)
         })
     }
 }

@@ -1,8 +1,8 @@
 //! Policy test results, as text and as `JUnit` XML.
 
 use super::coverage::Coverage;
-use super::{CaseResult, ExpectedVerdict, StepResult, TestReport, Tested};
-use crate::commands::policy::call::CallVerdict;
+use super::{CaseResult, ExpectedDecision, StepResult, TestFileResult, TestReport};
+use crate::commands::policy::call::CallEvaluation;
 use crate::text::{escaped, plural, shown};
 
 /// The most characters shown of a text from a test case.
@@ -11,7 +11,7 @@ const TEXT_CHARS: usize = 400;
 /// The text report: failed cases, rule coverage and totals.
 pub(super) fn text(report: &TestReport) -> String {
     let mut text = String::new();
-    for Tested { file, cases, .. } in &report.files {
+    for TestFileResult { file, cases, .. } in &report.files {
         for case in cases.iter().filter(|case| !case.ok) {
             let name = shown(&case.name, TEXT_CHARS);
             text += &format!(
@@ -48,7 +48,7 @@ fn told(case: &CaseResult) -> Vec<String> {
         if case.steps.len() > 1 {
             lines.push(format!("call {number}, line {line}"));
         }
-        let ExpectedVerdict {
+        let ExpectedDecision {
             verdict,
             rule,
             reason,
@@ -59,7 +59,7 @@ fn told(case: &CaseResult) -> Vec<String> {
             "expected  {}",
             line_of(verdict, &wanted, expected.message.is_some())
         ));
-        let CallVerdict {
+        let CallEvaluation {
             verdict,
             rule,
             pointer: _,
@@ -128,7 +128,7 @@ pub(super) fn junit(report: &TestReport) -> String {
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
          <testsuites name=\"tollbook policy test\" tests=\"{tests}\" failures=\"{failures}\">\n"
     );
-    for Tested {
+    for TestFileResult {
         file,
         policy,
         digest,

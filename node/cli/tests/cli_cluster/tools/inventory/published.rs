@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use tollbook_gate::scenario::{Effect, Played, Stage};
+use tollbook_gate::scenario::{Effect, ScenarioCallResult, ScenarioGateway};
 use tollbook_policy::json::{Json, ProfileLimits, parse_any_numbers};
 use tollbook_state::command::OnChange;
 
-use crate::tools::office::tool;
+use crate::tools::fixture::tool;
 
 struct Published {
     name: String,
@@ -49,25 +49,25 @@ fn parsed(value: &Value) -> Json {
 }
 
 /// A gateway with default settings, whose one policy has these settings for every tool.
-fn stage(every_tool: &Value) -> Stage {
+fn stage(every_tool: &Value) -> ScenarioGateway {
     let policy = json!({"version": "1", "default": "allow", "tools": {"*": every_tool}});
     let policy = tollbook_policy::load(&policy.to_string()).unwrap();
-    let mut stage = Stage::default();
+    let mut stage = ScenarioGateway::default();
     stage.apply("p", Arc::new(policy));
     stage
 }
 
 /// Adds a server, and a grant of the same name.
-fn add(stage: &mut Stage, name: &str, tools: &Value) {
+fn add(stage: &mut ScenarioGateway, name: &str, tools: &Value) {
     stage.add_server(name, OnChange::Hold);
     stage.add_grant(name, name, "p", None);
     assert_eq!(stage.list(name, parsed(tools).root()), Effect::Done);
 }
 
-fn runs(stage: &mut Stage, server: &str, tool: &Value, arguments: &Value) -> bool {
+fn runs(stage: &mut ScenarioGateway, server: &str, tool: &Value, arguments: &Value) -> bool {
     let (name, arguments) = (tool["name"].as_str().unwrap(), parsed(arguments));
     let played = stage.call(server, name, Some(arguments.root()), "{}");
-    matches!(played.unwrap(), Played::Allowed(_))
+    matches!(played.unwrap(), ScenarioCallResult::Allowed(_))
 }
 
 impl Published {
@@ -75,7 +75,7 @@ impl Published {
         self.lines.iter().map(|line| line["tool"].clone()).collect()
     }
 
-    fn quarantined(&self, stage: &mut Stage) -> Vec<String> {
+    fn quarantined(&self, stage: &mut ScenarioGateway) -> Vec<String> {
         let tools = self.lines.iter().map(|line| &line["tool"]);
         let denied = tools.filter(|tool| !runs(stage, &self.name, tool, &json!({})));
         denied

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use tollbook_audit::evidence::{When, span};
+use tollbook_audit::evidence::{TimeInput, span};
 use tollbook_state::command::{
-    Command, GrantId, Micros, OAuthCommand, Permission, ServerId, Staff, ToolCommand,
+    Command, GrantId, Micros, OAuthCommand, Permission, RoleAssignment, ServerId, ToolCommand,
 };
 use tollbook_state::{Grant, UserKey};
 
@@ -17,7 +17,7 @@ use crate::admin::declarative::export;
 use crate::admin::operations::grant_servers::{PartPlan, PartTerms};
 use crate::admin::operations::grants::{self, GrantTerms};
 use crate::admin::operations::{KeysNeeded, checks, roles, sso};
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 use crate::times::{after, time};
 
 /// Plans warn about a role that expires within this time.
@@ -33,18 +33,18 @@ struct WantedExpiry {
 
 impl WantedExpiry {
     /// Unlike a single command, a file may have a date that has passed since it was written.
-    fn read(text: Option<&str>, now: Micros) -> Result<Self, AdminRefusal> {
+    fn read(text: Option<&str>, now: Micros) -> Result<Self, AdminApiError> {
         let text = text.unwrap_or("90d");
         let is_date = text
             .trim()
             .starts_with(|letter: char| letter.is_ascii_digit())
             && text.contains('-');
-        let (at, is_fixed) = match (span(text), When::read_at(text, now)) {
+        let (at, is_fixed) = match (span(text), TimeInput::read_at(text, now)) {
             (Some(life), _) if life > 0 => (Micros(now.0.saturating_add(life)), false),
             (None, Ok(when)) if is_date => (when.end, true),
             _ => {
                 let found = checks::shortened(text);
-                return Err(AdminRefusal::Expires { found });
+                return Err(AdminApiError::Expires { found });
             }
         };
         if now < at {
@@ -53,7 +53,7 @@ impl WantedExpiry {
         Ok(Self { at, is_fixed })
     }
 
-    fn of_role(self, old: Option<&Staff>) -> Micros {
+    fn of_role(self, old: Option<&RoleAssignment>) -> Micros {
         old.filter(|_| !self.is_fixed)
             .map_or(self.at, |old| old.expires)
     }
@@ -191,7 +191,7 @@ impl Planner<'_> {
         }
         let owner = wanted.owner.as_deref();
         if owner
-            .and_then(|user| self.state.person(user))
+            .and_then(|user| self.state.sso_user(user))
             .is_some_and(|user| user.removed)
         {
             let message = "this user was offboarded; remove the grant from the files, or run \
@@ -228,7 +228,7 @@ impl Planner<'_> {
             link: None,
         };
         if self.request.collect {
-            let url = context.sso_url.as_ref().ok_or(AdminRefusal::PeopleOff);
+            let url = context.sso_url.as_ref().ok_or(AdminApiError::SsoOff);
             let (command, path) = grants::link(GrantId(token.id()), context.now);
             issued.link = self
                 .at(&["grants", name], url)
@@ -291,11 +291,10 @@ impl Planner<'_> {
             self.role(name, role);
         }
         for staff in export::assigned_roles(self.state) {
-            if self.context.now < staff.expires && !names.contains_key(&UserKey::of(&staff.person))
-            {
-                let (actor, person) = (self.actor(), staff.person.clone());
-                let remove = ToolCommand::RoleRemove { actor, person };
-                self.unlisted("role", &staff.person, remove.into());
+            if self.context.now < staff.expires && !names.contains_key(&UserKey::of(&staff.user)) {
+                let (actor, user) = (self.actor(), staff.user.clone());
+                let remove = ToolCommand::RoleRemove { actor, user };
+                self.unlisted("role", &staff.user, remove.into());
             }
         }
     }
@@ -324,7 +323,7 @@ impl Planner<'_> {
             ));
         }
         let staff = match old.clone() {
-            Some(old) => Ok(Staff {
+            Some(old) => Ok(RoleAssignment {
                 role: wanted.role,
                 expires: end.of_role(Some(&old)),
                 ..old
@@ -334,13 +333,13 @@ impl Planner<'_> {
                     "`{name}` gets no role, because its date has passed"
                 ));
             }
-            None if self.state.person(name).is_some_and(|user| user.removed) => {
+            None if self.state.sso_user(name).is_some_and(|user| user.removed) => {
                 let message = "this user was offboarded; remove the role from the files, or run \
                                `tollbook user allow`";
                 return self.error(&["roles", name], message.to_owned());
             }
-            None => roles::no_token().map(|token| Staff {
-                person: name.to_owned(),
+            None => roles::no_token().map(|token| RoleAssignment {
+                user: name.to_owned(),
                 role: wanted.role,
                 token,
                 expires: end.at,
@@ -365,7 +364,7 @@ impl Planner<'_> {
         };
         let stays = |user: &str| !self.request.prune || self.state.is_sso_role(user);
         let others = self.state.approvers();
-        let others = others.filter(|one| !listed(&one.person) && stays(&one.person));
+        let others = others.filter(|one| !listed(&one.user) && stays(&one.user));
         let lasts = |name: &str, role: &RoleConfig| {
             let end = WantedExpiry::read(role.expires.as_deref(), self.context.now);
             let old = roles::assigned(self.state, name).ok();
@@ -397,7 +396,7 @@ impl Planner<'_> {
             }
         }
         if stored != Some(&wanted.to_string()) {
-            let url = self.context.sso_url.as_ref().ok_or(AdminRefusal::PeopleOff);
+            let url = self.context.sso_url.as_ref().ok_or(AdminApiError::SsoOff);
             self.at(&["sso"], url);
             self.planned.keys.add(KeysNeeded::VAULT);
             self.planned.rules = Some(rules);

@@ -12,10 +12,12 @@ use tollbook_upstream::routes::{Route, RouteError};
 use tollbook_upstream::secret::{Reference, Template};
 
 use super::{Planner, pointer};
-use crate::admin::api::{Finding, HeaderReference, PolicyConfig, Program, ServerConfig, ServerNew};
+use crate::admin::api::{
+    Finding, HeaderReference, PolicyConfig, ServerConfig, ServerNew, StdioOptions,
+};
 use crate::admin::declarative::{export, secrets};
 use crate::admin::operations::{policies, servers};
-use crate::admin::problem::AdminRefusal;
+use crate::admin::problem::AdminApiError;
 
 impl Planner<'_> {
     pub(super) fn servers(&mut self) {
@@ -58,9 +60,9 @@ impl Planner<'_> {
         let put = server_new(name, wanted, mode)
             .and_then(|new| servers::put(self.state, actor, id, new, stdio));
         let field = match &put {
-            Err(AdminRefusal::ServerInvalid(RouteError::Target(_))) => Some("url"),
-            Err(AdminRefusal::ServerInvalid(RouteError::Network { .. })) => Some("networks"),
-            Err(AdminRefusal::ServerInvalid(RouteError::Ca(_))) => Some("ca"),
+            Err(AdminApiError::ServerInvalid(RouteError::Target(_))) => Some("url"),
+            Err(AdminApiError::ServerInvalid(RouteError::Network { .. })) => Some("networks"),
+            Err(AdminApiError::ServerInvalid(RouteError::Ca(_))) => Some("ca"),
             Ok(_) | Err(_) => None,
         };
         let path: Vec<&str> = ["servers", name].into_iter().chain(field).collect();
@@ -197,8 +199,8 @@ impl Planner<'_> {
     }
 
     /// A policy's errors keep their lines, which count from the start of its text.
-    pub(super) fn policy_errors(&mut self, section: &str, name: &str, refusal: AdminRefusal) {
-        let AdminRefusal::Findings(findings) = refusal else {
+    pub(super) fn policy_errors(&mut self, section: &str, name: &str, refusal: AdminApiError) {
+        let AdminApiError::Findings(findings) = refusal else {
             return self
                 .at::<()>(&[section, name], Err(refusal))
                 .unwrap_or_default();
@@ -247,25 +249,25 @@ fn server_new(
     name: &str,
     wanted: &ServerConfig,
     mode: OnChange,
-) -> Result<ServerNew, AdminRefusal> {
+) -> Result<ServerNew, AdminApiError> {
     let references = |values: &BTreeMap<String, String>| {
         let all = values.clone().into_iter();
         all.map(|(name, from)| HeaderReference { name, from })
             .collect()
     };
-    let program = Program {
+    let stdio = StdioOptions {
         command: wanted.command.clone(),
         environment: references(&wanted.env),
         writes: wanted.writes.clone(),
     };
-    let program = Some(program).filter(|program| *program != Program::default());
-    if program.is_some() == wanted.url.is_some() {
-        return Err(AdminRefusal::ServerConfigShape);
+    let stdio = Some(stdio).filter(|stdio| *stdio != StdioOptions::default());
+    if stdio.is_some() == wanted.url.is_some() {
+        return Err(AdminApiError::ServerConfigShape);
     }
     Ok(ServerNew {
         name: name.to_owned(),
         url: wanted.url.clone(),
-        program,
+        stdio,
         headers: references(&wanted.headers),
         transport: wanted.transport,
         networks: wanted.networks.clone(),

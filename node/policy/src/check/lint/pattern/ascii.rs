@@ -6,11 +6,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Subjected, WAYS_MAX, shown};
+use super::{LintedPattern, WAYS_MAX, shown};
 use crate::check::lint::texts::{and, escapes};
 use crate::finding::{Findings, code};
 
-impl<'d> Subjected<'d, '_> {
+impl<'d> LintedPattern<'d, '_> {
     /// Warns about `\d` and similar classes. The effect depends on whether the pattern is an
     /// allowlist or a denylist.
     pub(super) fn ascii(&self, findings: &mut Findings<'d>, in_require: bool) {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tollbook_control::admin::api::OnChange;
-use tollbook_gate::scenario::{Effect, Played, Stage};
+use tollbook_gate::scenario::{Effect, ScenarioCallResult, ScenarioGateway};
 use tollbook_gate::units::read_duration;
 use tollbook_policy::json::{Kind, Value};
 use tollbook_policy::{Delivery, ToolDefinition, load};
@@ -14,7 +14,7 @@ use tollbook_policy::{Delivery, ToolDefinition, load};
 use super::super::coverage::Coverage;
 use super::super::{StepResult, open_policy};
 use super::{CaseReader, Expect, TestCase};
-use crate::commands::policy::call::{CallVerdict, DENY};
+use crate::commands::policy::call::{CallEvaluation, DENY};
 
 const UNAUTHORISED: &str = "unauthorised";
 const EFFECTS: [&str; 3] = ["done", "void", "not_allowed"];
@@ -25,8 +25,8 @@ const STEPS: [&str; 9] = [
 
 /// The state of a running scenario.
 #[derive(Default)]
-struct Story {
-    stage: Stage,
+struct ScenarioState {
+    stage: ScenarioGateway,
     /// Each policy's file, by name. `None` for an inline policy.
     policies: BTreeMap<String, Option<PathBuf>>,
     /// Each grant's policy, by grant name.
@@ -41,7 +41,7 @@ impl<'d> CaseReader<'d> {
         let known = ["name", "policies", "grants", "steps", "tools", "on_change"];
         let [name, policies, grants, steps, tools, modes] =
             self.fields(value, "a scenario", known, 4)?;
-        let mut story = Story::default();
+        let mut story = ScenarioState::default();
         for (name, document) in self.members(policies?, "`policies`") {
             self.apply(&mut story, name, document)?;
         }
@@ -132,7 +132,12 @@ impl<'d> CaseReader<'d> {
     }
 
     /// Applies a policy that is given as a file name or inline.
-    fn apply(&mut self, story: &mut Story, name: String, document: Value<'d>) -> Option<Effect> {
+    fn apply(
+        &mut self,
+        story: &mut ScenarioState,
+        name: String,
+        document: Value<'d>,
+    ) -> Option<Effect> {
         let (policy, file) = if let Some(written) = document.as_str() {
             let path = self.folder.join(&*written);
             let trial = open_policy(&path)
@@ -161,7 +166,7 @@ impl<'d> CaseReader<'d> {
         Some(effect)
     }
 
-    fn grant(&mut self, story: &mut Story, name: String, grant: Value<'d>) -> Option<()> {
+    fn grant(&mut self, story: &mut ScenarioState, name: String, grant: Value<'d>) -> Option<()> {
         let [server, policy, owner] =
             self.fields(grant, "a grant", ["server", "policy", "owner"], 2)?;
         let server = self.text(server?, "`server`")?;
@@ -180,7 +185,12 @@ impl<'d> CaseReader<'d> {
         )
     }
 
-    fn play(&mut self, story: &mut Story, number: usize, step: Value<'d>) -> Option<StepResult> {
+    fn play(
+        &mut self,
+        story: &mut ScenarioState,
+        number: usize,
+        step: Value<'d>,
+    ) -> Option<StepResult> {
         let kind = STEPS.into_iter().find(|kind| step.get(kind).is_some());
         let kind = self.or_error(
             kind,
@@ -204,11 +214,11 @@ impl<'d> CaseReader<'d> {
                 verdict: expected,
                 ..Expect::default()
             }
-            .judge(
+            .evaluate(
                 self.line(step),
-                CallVerdict {
+                CallEvaluation {
                     verdict,
-                    ..CallVerdict::default()
+                    ..CallEvaluation::default()
                 },
             ),
         )
@@ -216,7 +226,7 @@ impl<'d> CaseReader<'d> {
 
     fn play_other(
         &mut self,
-        story: &mut Story,
+        story: &mut ScenarioState,
         kind: &'static str,
         step: Value<'d>,
     ) -> Option<Effect> {
@@ -233,7 +243,7 @@ impl<'d> CaseReader<'d> {
                 Effect::Done
             }
             "approve" | "refuse" => {
-                let [asked, person, _] = self.fields(step, what, [kind, "person", "expect"], 2)?;
+                let [asked, user, _] = self.fields(step, what, [kind, "person", "expect"], 2)?;
                 let request = asked?
                     .raw()
                     .parse()
@@ -246,15 +256,15 @@ impl<'d> CaseReader<'d> {
                 )?;
                 story
                     .stage
-                    .decide(request, &self.text(person?, "`person`")?, kind == "approve")
+                    .decide(request, &self.text(user?, "`person`")?, kind == "approve")
             }
             "review" => {
-                let [owner, label, person, _] =
+                let [owner, label, user, _] =
                     self.fields(step, what, [kind, "label", "person", "expect"], 3)?;
                 story.stage.review(
                     &self.text(owner?, "`review`")?,
                     &self.text(label?, "`label`")?,
-                    &self.text(person?, "`person`")?,
+                    &self.text(user?, "`person`")?,
                 )
             }
             "apply" => {
@@ -284,7 +294,7 @@ impl<'d> CaseReader<'d> {
 
     fn play_call(
         &mut self,
-        story: &mut Story,
+        story: &mut ScenarioState,
         number: usize,
         step: Value<'d>,
     ) -> Option<StepResult> {
@@ -306,15 +316,15 @@ impl<'d> CaseReader<'d> {
             step,
             "this call exceeds the gateway's system limits",
         )? {
-            Played::Allowed(delivery) => (CallVerdict::allow(), Some(delivery)),
-            Played::Unauthorised => (
-                CallVerdict {
+            ScenarioCallResult::Allowed(delivery) => (CallEvaluation::allow(), Some(delivery)),
+            ScenarioCallResult::Unauthorised => (
+                CallEvaluation {
                     verdict: UNAUTHORISED,
-                    ..CallVerdict::default()
+                    ..CallEvaluation::default()
                 },
                 None,
             ),
-            Played::Denied(denial) => {
+            ScenarioCallResult::Denied(denial) => {
                 request.extend(denial.request.map(|(id, _)| id));
                 let file = story
                     .grants
@@ -324,7 +334,7 @@ impl<'d> CaseReader<'d> {
                     covered.count_denial(&denial.rule, denial.pointer.as_deref());
                 }
                 (
-                    CallVerdict {
+                    CallEvaluation {
                         verdict: DENY,
                         rule: Some(denial.rule),
                         pointer: denial.pointer,
@@ -335,20 +345,20 @@ impl<'d> CaseReader<'d> {
                 )
             }
         };
-        let mut judged = read.expect.judge(read.line, got);
+        let mut evaluated = read.expect.evaluate(read.line, got);
         if let Some(wanted) = given {
             let got = delivery
                 .and_then(|delivery| as_given(delivery, result))
                 .unwrap_or_default();
             if serde_json::from_str(wanted.raw()).ok().as_ref() != Some(&got) {
-                judged.ok = false;
-                judged.why.push(format!(
+                evaluated.ok = false;
+                evaluated.why.push(format!(
                     "given {}",
                     crate::text::shown(&got.to_string(), 2000)
                 ));
             }
         }
-        Some(judged)
+        Some(evaluated)
     }
 }
 

@@ -1,0 +1,111 @@
+//! Formats one call as text, for `tollbook audit show` and the demo.
+
+use serde_json::value::RawValue;
+
+use tollbook_audit::Micros;
+use tollbook_control::names::escape_line;
+use tollbook_control::times::time;
+use tollbook_evidence::calls::{CallRow, STORED, why_unavailable};
+
+/// A line for each fact that the row has. `help` says why a stored payload was not read.
+pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
+    let payload = |status: &str, value: Option<&RawValue>| match (value, status) {
+        (Some(value), _) => value.get().to_owned(),
+        (None, STORED) => format!("(stored, not shown: {})", help.unwrap_or("it was not read")),
+        (None, _) => format!("({})", why_unavailable(status)),
+    };
+    let from = row.from.as_ref().map(|from| format!(", from {from}"));
+    let client = format!(
+        "{}{}",
+        or(&row.client, "(no name)"),
+        from.unwrap_or_default()
+    );
+    let called = if row.tool.is_some() { "tool" } else { "method" };
+    let arguments = payload(&row.arguments_status, row.arguments.as_deref());
+    let policy = row.policy.as_ref();
+    let policy = policy.map(|policy| format!("{}, revision {}", policy.name, policy.revision));
+    let mut lines = vec![
+        ("call", row.call.clone()),
+        ("time", time(Micros(row.t))),
+        ("user", row.user.as_deref().unwrap_or("(none)").to_owned()),
+        ("grant", format!("{} ({})", row.grant, row.grant_id)),
+        ("client", client),
+        ("server", row.server.clone()),
+        (called, row.tool_or_method().to_owned()),
+        ("arguments", arguments),
+    ];
+    lines.extend(row.sender.clone().map(|checks| ("proven by", checks)));
+    lines.extend(row.certificate.clone().map(|it| ("certificate", it)));
+    let clear = row.clear.iter();
+    lines.extend(clear.map(|(path, value)| ("in the log", format!("{path} = {value}"))));
+    lines.extend(row.resumes.clone().map(|call| ("continues", call)));
+    lines.push(("policy", policy.unwrap_or_else(|| "(none)".to_owned())));
+    lines.push(("decision", row.decision.clone()));
+    for (name, value) in [
+        ("rule", &row.rule),
+        ("reason", &row.reason),
+        ("message", &row.message),
+    ] {
+        lines.extend(value.clone().map(|value| (name, value)));
+    }
+    lines.extend(approvals(row).into_iter().map(|text| ("approval", text)));
+    lines.push(("outcome", outcome(row)));
+    if row.outcome_index.is_some() {
+        let result = payload(&row.result_status, row.result.as_deref());
+        lines.push(("result", result));
+    }
+    let records = match row.outcome_index {
+        Some(outcome) => format!("{} (intent), {outcome} (outcome)", row.index),
+        None => format!("{} (intent)", row.index),
+    };
+    lines.push(("records", records));
+    let line = |(name, value): &(&str, String)| format!("{name:<10}  {}\n", escape_line(value));
+    lines.iter().map(line).collect()
+}
+
+const fn or<'t>(text: &'t str, otherwise: &'t str) -> &'t str {
+    if text.is_empty() { otherwise } else { text }
+}
+
+fn approvals(row: &CallRow) -> Vec<String> {
+    let Some(request) = &row.request else {
+        return Vec::new();
+    };
+    let decisions = row.approvals.iter().flatten().map(|approval| {
+        let decided = match &*approval.decision {
+            "approve" => "approved",
+            "refuse" => "rejected",
+            other => other,
+        };
+        let (user, at) = (&approval.user, time(Micros(approval.t)));
+        let reason = approval.reason.as_ref().map(|text| format!(": {text}"));
+        let reason = reason.unwrap_or_default();
+        format!("request {request} {decided} by {user} at {at}{reason}")
+    });
+    let mut lines: Vec<String> = decisions.collect();
+    if lines.is_empty() {
+        lines.push(format!("request {request}: no decision is in the log"));
+    }
+    let used = row.approved_call.as_ref();
+    lines.extend(used.map(|call| format!("the call was then made as {call}")));
+    lines
+}
+
+fn outcome(row: &CallRow) -> String {
+    let Some(status) = &row.outcome else {
+        return "not sent to the server".to_owned();
+    };
+    if row.outcome_index.is_none() {
+        return format!("{status}: no outcome is recorded yet");
+    }
+    let millis = |micros: u64| format!("{}.{} ms", micros / 1000, micros % 1000 / 100);
+    let parts = [
+        Some(status.clone()),
+        row.cause.clone(),
+        row.duration_us.map(millis),
+        row.bytes.map(|bytes| format!("{bytes} bytes")),
+        row.late.then(|| "recorded late".to_owned()),
+        (row.inspected.as_ref()).map(|how| format!("{how} before it reached the client")),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}

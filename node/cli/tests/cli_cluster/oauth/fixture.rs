@@ -1,0 +1,309 @@
+//! An SSO fixture: nodes, their identity provider, and helpers for client and administrator
+//! actions.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::process::{Output, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::browser::{Browser, encoded, query};
+use super::issuer::{Issuer, SECRET, challenge, with, word};
+use crate::captured_node::{CapturedNode, hits};
+use crate::node::tollbook;
+use crate::web::{self, Message};
+
+pub(super) const CALLBACK: &str = "http://localhost:8787/callback";
+pub(super) const VERIFIER: &str = "verifier-of-the-client-0123456789-abcdefghij";
+pub(super) const ALWAYS_ASKS: &str = r#"account_check = "1ms""#;
+pub(super) const LOOPBACK: &str = "--auth-network=127.0.0.0/8";
+
+pub(super) struct SsoFixture {
+    pub(super) nodes: Vec<CapturedNode>,
+    /// The nodes' SSO listeners. The first one is the public address.
+    pub(super) sso_urls: Vec<String>,
+    pub(super) provider: Issuer,
+    /// The ID of a registered client.
+    pub(super) client: String,
+    requests: AtomicUsize,
+    pub(super) home: TempDir,
+}
+
+/// The URL of the node's SSO listener, from its latest start.
+pub(super) fn listener(node: &CapturedNode) -> String {
+    let log = node.log();
+    let (_, rest) = log.rsplit_once("which this node serves on ").unwrap();
+    format!("http://{}", rest.lines().next().unwrap())
+}
+
+impl SsoFixture {
+    /// Starts `count` nodes with the server `shop`, where the group `staff` has the policy `all`.
+    /// `more` is appended to the SSO settings.
+    pub(super) fn start(count: usize, more: &str) -> Self {
+        let home = TempDir::new().unwrap();
+        let settings = format!("\n[people]\nlisten = \"127.0.0.1:0\"\n{more}\n");
+        let mut nodes = vec![CapturedNode::start(
+            home.path().join("n0"),
+            &["init"],
+            &settings,
+        )];
+        let settings = format!("{settings}url = \"{}\"\n", listener(&nodes[0]));
+        for number in 1..count {
+            let (name, file) = (format!("n{number}"), home.path().join("join"));
+            fs::write(&file, nodes[0].run_with(&["cluster", "token"], "").stdout).unwrap();
+            let join = [
+                "join",
+                &nodes[0].address("peer"),
+                "--name",
+                &name,
+                "--token-file",
+                file.to_str().unwrap(),
+            ];
+            nodes.push(CapturedNode::start(
+                home.path().join(&name),
+                &join,
+                &settings,
+            ));
+            nodes[0].json(&["cluster", "promote", &name]);
+        }
+        let mut fixture = Self {
+            sso_urls: nodes.iter().map(listener).collect(),
+            nodes,
+            provider: Issuer::start(json!({})),
+            client: String::new(),
+            requests: AtomicUsize::new(0),
+            home,
+        };
+        for (name, default) in [("all", "allow"), ("none", "deny")] {
+            let policy = fixture.file(&json!({ "version": "1", "default": default }));
+            fixture.admin(&["policy", "apply", name, &policy]);
+        }
+        let shop = web::serve(|_| web::response(200, "", web::RESULT));
+        fixture.admin(&["server", "add", "shop", "--url", &shop]);
+        fixture.nodes[0].run_with(
+            &["credential", "set", "sign-in", "--from=env:VALUE"],
+            SECRET,
+        );
+        fixture.apply(&json!({}));
+        fixture.client = word(&fixture.register("Agent", &[CALLBACK])["client_id"]).to_owned();
+        fixture
+    }
+
+    pub(super) fn admin(&self, arguments: &[&str]) -> Value {
+        self.nodes[0].json(arguments)
+    }
+
+    pub(super) fn file(&self, content: &Value) -> String {
+        let file = self.home.path().join("file.json");
+        fs::write(&file, content.to_string()).unwrap();
+        file.to_str().unwrap().to_owned()
+    }
+
+    /// The default SSO rules with `changes` applied. Changes under `provider` are merged into it.
+    pub(super) fn rules(&self, changes: &Value) -> Value {
+        let provider = json!({
+            "issuer": self.provider.url, "client_id": "gate", "client_secret": "stored:sign-in",
+            "owner": "email", "groups": "groups", "networks": ["127.0.0.0/8"],
+        });
+        let grants = json!([{ "server": "shop", "policy": "all", "groups": ["staff"] }]);
+        let mut rules = with(json!({ "version": "1", "grants": grants }), changes);
+        rules["provider"] = with(provider, &changes["provider"]);
+        rules
+    }
+
+    pub(super) fn apply(&self, changes: &Value) {
+        self.admin(&["sign-in", "apply", &self.file(&self.rules(changes))]);
+    }
+
+    /// The URL of `path` at the next node, round-robin.
+    pub(super) fn at(&self, path: &str) -> String {
+        self.sso_urls[self.requests.fetch_add(1, Ordering::Relaxed) % self.sso_urls.len()].clone()
+            + path
+    }
+
+    pub(super) fn browser(&self, user: &str) -> Browser {
+        Browser::new(user, &self.sso_urls)
+    }
+
+    pub(super) fn register(&self, name: &str, addresses: &[&str]) -> Value {
+        let wish = json!({ "client_name": name, "redirect_uris": addresses });
+        web::send("POST", &self.at("/register"), "", &wish.to_string())
+            .body
+            .parse()
+            .unwrap()
+    }
+
+    /// The authorization URL that a client would open, with `changes` applied to its query.
+    pub(super) fn address(&self, server: &str, changes: &Value) -> String {
+        let asked = json!({
+            "response_type": "code", "client_id": self.client, "redirect_uri": CALLBACK,
+            "code_challenge": challenge(VERIFIER), "code_challenge_method": "S256",
+            "resource": format!("{}/mcp/{server}", self.sso_urls[0]), "state": "of the client",
+        });
+        format!(
+            "{}/authorize?{}",
+            self.sso_urls[0],
+            encoded(&with(asked, changes))
+        )
+    }
+
+    /// Authorizes in a browser, and returns the query of the redirect back to the client.
+    pub(super) fn authorize(&self, user: &str, server: &str) -> Value {
+        let back = self
+            .browser(user)
+            .go(&self.address(server, &json!({})), CALLBACK);
+        assert_eq!(back.status(), 303, "{back:?}");
+        query(back.header("location"))
+    }
+
+    pub(super) fn post(&self, path: &str, form: &Value) -> Value {
+        let form = with(json!({ "client_id": self.client }), form);
+        let answer: Value = web::send("POST", &self.at(path), "", &encoded(&form))
+            .body
+            .parse()
+            .unwrap();
+        let secrets = [
+            &form["code"],
+            &answer["access_token"],
+            &answer["refresh_token"],
+        ];
+        self.provider.state().secrets.extend(
+            secrets
+                .iter()
+                .filter_map(|one| one.as_str().map(str::to_owned)),
+        );
+        self.nodes[0].note(word(&answer["error_description"]).as_bytes());
+        answer
+    }
+
+    pub(super) fn redeem(&self, back: &Value, changes: &Value) -> Value {
+        assert!(back["code"].is_string(), "{back}");
+        let form = json!({
+            "grant_type": "authorization_code", "code": back["code"],
+            "code_verifier": VERIFIER, "redirect_uri": CALLBACK,
+        });
+        self.post("/token", &with(form, changes))
+    }
+
+    pub(super) fn sign_in(&self, user: &str, server: &str) -> Value {
+        let tokens = self.redeem(&self.authorize(user, server), &json!({}));
+        assert_eq!(tokens["token_type"], "Bearer", "{tokens}");
+        tokens
+    }
+
+    pub(super) fn refresh(&self, tokens: &Value) -> Value {
+        let token = tokens["refresh_token"]
+            .as_str()
+            .unwrap_or_else(|| panic!("{tokens}"));
+        self.post(
+            "/token",
+            &json!({ "grant_type": "refresh_token", "refresh_token": token }),
+        )
+    }
+
+    pub(super) fn call(&self, server: &str, tokens: &Value) -> Message {
+        let token = tokens["access_token"]
+            .as_str()
+            .unwrap_or_else(|| panic!("{tokens}"));
+        web::call(&self.at(&format!("/mcp/{server}")), token)
+    }
+
+    /// Adds a server and returns a grant for it with a static token.
+    pub(super) fn add(&self, name: &str, url: &str, more: &[&str]) -> Value {
+        self.admin(&[&["server", "add", name, "--url", url], more].concat());
+        self.admin(&[
+            "grant",
+            "create",
+            name,
+            "--server",
+            name,
+            "--policy=all",
+            "--owner=sam",
+        ])
+    }
+
+    /// The grant's endpoint at the given node.
+    pub(super) fn endpoint(&self, node: usize, grant: &Value) -> String {
+        format!(
+            "{}/mcp/{}",
+            self.nodes[node].address("data"),
+            word(&grant["endpoint"]).split_once("/mcp/").unwrap().1
+        )
+    }
+
+    pub(super) fn call_by(&self, grant: &Value) -> Message {
+        let answer = web::call(word(&grant["endpoint"]), word(&grant["token"]));
+        self.nodes[0].note(answer.body.as_bytes());
+        answer
+    }
+
+    /// Runs `server connect-oauth` and plays the administrator's part in the browser.
+    pub(super) fn connect(&self, name: &str, flags: &[&str]) -> Output {
+        let mut command = tollbook();
+        command
+            .args(["server", "connect-oauth", name])
+            .args(flags)
+            .arg("--dir")
+            .arg(&self.nodes[0].dir);
+        command.env("BROWSER", "true").env("SECRET", SECRET);
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (mut stderr, mut said) = (BufReader::new(child.stderr.take().unwrap()), String::new());
+        for _ in 0..2 {
+            stderr.read_line(&mut said).unwrap();
+        }
+        if let Some(address) = said.strip_prefix("open this URL in a browser to sign in:\n") {
+            let back = self.browser("admin").go(address.trim(), "/callback");
+            let to = back.header("location");
+            if flags.contains(&"--headless") {
+                writeln!(child.stdin.take().unwrap(), "\n {to}\r").unwrap();
+            } else {
+                assert_eq!(
+                    web::send("GET", &to.replace("state=", "state=x"), "", "").status(),
+                    400
+                );
+                assert_eq!(web::send("GET", to, "", "").status(), 200);
+            }
+        }
+        stderr.read_to_string(&mut said).unwrap();
+        self.nodes[0].note(said.as_bytes());
+        Output {
+            stderr: said.into(),
+            ..child.wait_with_output().unwrap()
+        }
+    }
+
+    pub(super) fn records(&self, kind: &str) -> Vec<Value> {
+        let all = tollbook_audit::dir::Records::open(&self.nodes[0].dir, 0)
+            .unwrap()
+            .map_while(Result::ok);
+        let all = all.map(|(_, bytes)| serde_json::from_slice::<Value>(&bytes).unwrap());
+        all.filter(|record| record["k"] == kind || record["action"] == kind)
+            .collect()
+    }
+
+    /// Checks that the audit log is valid, and that no file contains a token, code, verifier or
+    /// secret.
+    pub(super) fn finish(mut self, issuers: &[Issuer]) {
+        self.nodes[0].write_all();
+        self.admin(&[
+            "backup",
+            "verify",
+            self.nodes[0].dir.with_extension("backup").to_str().unwrap(),
+        ]);
+        self.nodes.clear();
+        let all = issuers
+            .iter()
+            .chain([&self.provider])
+            .flat_map(|issuer| issuer.state().secrets.clone());
+        let secrets: Vec<String> = all.chain([VERIFIER.to_owned()]).collect();
+        let found = hits(self.home.path(), &secrets);
+        assert!(found.is_empty(), "{found:?}");
+    }
+}

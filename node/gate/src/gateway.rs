@@ -1,0 +1,333 @@
+//! The gateway's shared state, used by every step of a call.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio_util::task::TaskTracker;
+
+use tollbook_export::metrics::{Scrape, table};
+use tollbook_export::traces::TraceQueue;
+use tollbook_raft::{Members, Replica};
+use tollbook_upstream::clock::Clock;
+use tollbook_upstream::routes::Servers;
+
+use crate::answer::refusal::{Refusal, Unauthenticated};
+use crate::call::Call;
+use crate::commitments::Committers;
+use crate::decide::approvals::{Approvals, Sealer};
+use crate::decide::policies::Policies;
+use crate::grants::Grant;
+use crate::health::Health;
+use crate::ingress::IngressSettings;
+use crate::limits::{Deadlines, Limits, SharedDeadlines};
+use crate::metrics::Metrics;
+use crate::outages::ServerOutage;
+use crate::readers::Readers;
+use crate::record::ledger::{AdmissionError, Admitted, Ledger};
+use crate::sender::SenderFault;
+use crate::sessions::Sessions;
+use crate::signing::RequestSigner;
+
+/// The most concurrent responses from the gateway to servers' requests.
+const SERVER_ANSWERS: usize = 64;
+/// The most concurrent requests forwarded to other nodes. Each is a stream on the connection that
+/// consensus also needs, which has room for four times as many.
+const PASSED_ON: usize = 256;
+
+/// The most tool lists that are hashed and examined at once, each on its own thread.
+const LISTS: usize = 4;
+/// The size above which a response is slow to parse.
+const LONG_REPLY_BYTES: usize = 64 << 10;
+
+/// How long a shutdown waits for interrupted calls to finish, and then for connections.
+const CUT_WITHIN: Duration = Duration::from_secs(5);
+
+/// The gateway, which evaluates and forwards calls.
+#[derive(Debug)]
+pub struct Gateway {
+    /// The replicated state and the Raft log.
+    pub replica: Replica,
+    /// The cluster's membership and peers.
+    pub members: Members,
+    /// Whether this node accepts calls.
+    pub health: Arc<Health>,
+    /// Compiled policies.
+    pub(crate) policies: Policies,
+    /// Reserves quota, records calls and counts rejected requests.
+    pub(crate) ledger: Ledger,
+    /// The pool of message parsers.
+    pub(crate) readers: Readers,
+    /// The connections to upstream servers.
+    pub servers: Servers,
+    pub sessions: Sessions,
+    pub(crate) metrics: Metrics,
+    /// How clients reach this node.
+    pub door: IngressSettings,
+    pub limits: Limits,
+    deadlines: SharedDeadlines,
+    pub clock: Clock,
+    /// The tasks of calls and connections. A shutdown waits for them.
+    pub tasks: TaskTracker,
+    pub(crate) places: CallSlots,
+    /// The admission steps, for messages that are evaluated while another call is in flight.
+    pub(crate) admit: Admit,
+}
+
+/// The components from which a [`Gateway`] is built.
+#[derive(Debug)]
+pub struct GatewayParts {
+    /// The queue for traced calls. `None` if tracing is off.
+    pub traces: Option<TraceQueue>,
+    /// The replicated state and the Raft log.
+    pub replica: Replica,
+    /// The cluster's membership and peers.
+    pub members: Members,
+    /// Whether this node accepts calls.
+    pub health: Arc<Health>,
+    /// The connections to upstream servers.
+    pub servers: Servers,
+    pub sessions: Sessions,
+    /// How clients reach this node.
+    pub door: IngressSettings,
+    pub limits: Limits,
+    pub deadlines: Deadlines,
+    pub clock: Clock,
+    /// The tasks that a shutdown waits for.
+    pub tasks: TaskTracker,
+    /// The log ID, if clients are told their calls' positions in the audit log.
+    pub told: Option<Arc<str>>,
+    /// Encrypts the arguments of calls that are pending approval.
+    pub sealer: Arc<dyn Sealer>,
+    /// Commits to arguments and results, and encrypts them.
+    pub committers: Committers,
+    /// Signs assertions and receipts.
+    pub signer: RequestSigner,
+}
+
+/// The admission steps. See `request.rs`.
+pub(crate) type Admit = for<'a> fn(
+    &'a Arc<Gateway>,
+    &'a Grant,
+    Vec<&'a Call>,
+)
+    -> BoxFuture<'a, Result<(Grant, Vec<Admitted>), AdmissionError>>;
+
+/// The concurrency limits of the gateway.
+#[derive(Debug)]
+pub(crate) struct CallSlots {
+    /// The runtime for calls that would delay others on the consensus thread.
+    pub(crate) elsewhere: Handle,
+    /// In-flight calls.
+    pub(crate) calls: Arc<Semaphore>,
+    /// The gateway's responses to servers' requests.
+    pub(crate) answers: Arc<Semaphore>,
+    /// Requests forwarded to other nodes.
+    pub(crate) passed_on: Arc<Semaphore>,
+    /// Large responses that are being parsed.
+    long_replies: Semaphore,
+    /// Tool lists that are being compared with their inventories.
+    pub(crate) lists: Semaphore,
+    /// One check at a time, so that a secret's file that cannot be read blocks only one thread.
+    pub(crate) outage_check: Arc<Semaphore>,
+}
+
+impl CallSlots {
+    /// `calls` is the limit for in-flight calls.
+    pub(crate) fn new(calls: usize) -> Self {
+        Self {
+            elsewhere: Handle::current(),
+            calls: Arc::new(Semaphore::new(calls)),
+            answers: Arc::new(Semaphore::new(SERVER_ANSWERS)),
+            passed_on: Arc::new(Semaphore::new(PASSED_ON)),
+            long_replies: Semaphore::new(1),
+            lists: Semaphore::new(LISTS),
+            outage_check: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    /// Waits for a turn to parse a response of this size. Other tasks on the thread get to run
+    /// between two large responses.
+    pub(crate) async fn to_read(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        if bytes <= LONG_REPLY_BYTES {
+            return None;
+        }
+        let turn = self.long_replies.acquire().await.ok();
+        tokio::task::yield_now().await;
+        turn
+    }
+}
+
+impl Gateway {
+    pub(crate) fn new(parts: GatewayParts, admit: Admit) -> Self {
+        let GatewayParts {
+            traces,
+            replica,
+            members,
+            health,
+            servers,
+            sessions,
+            door,
+            limits,
+            deadlines,
+            clock,
+            tasks,
+            told,
+            sealer,
+            committers,
+            signer,
+        } = parts;
+        let approvals = Approvals::new(replica.clone(), sealer, &sessions.key);
+        let deadlines = SharedDeadlines::new(deadlines);
+        let of_ledger = (deadlines.clone(), told, tasks.clone());
+        Self {
+            policies: Policies::new(replica.clone(), Arc::clone(&health), approvals),
+            ledger: Ledger::new(
+                replica.clone(),
+                clock,
+                &limits,
+                of_ledger,
+                (committers, signer),
+            ),
+
+            readers: Readers::new(&limits),
+            metrics: Metrics::new(traces),
+            places: CallSlots::new(limits.calls),
+            replica,
+            members,
+            health,
+            servers,
+            sessions,
+            door,
+            limits,
+            deadlines,
+            clock,
+            tasks,
+            admit,
+        }
+    }
+
+    /// Signs assertions and receipts.
+    pub const fn signer(&self) -> &RequestSigner {
+        &self.ledger.signer
+    }
+
+    /// The current timeouts.
+    pub fn deadlines(&self) -> Deadlines {
+        self.deadlines.get()
+    }
+
+    /// Replaces the timeouts. Waits that have begun keep their deadlines.
+    pub fn set_deadlines(&self, deadlines: Deadlines) {
+        self.deadlines.set(deadlines);
+    }
+
+    /// Lets calls finish within the drain timeout, and interrupts the rest, whose outcome is
+    /// `unknown`. The node has already stopped accepting calls.
+    pub async fn end(&self) {
+        let all = u32::try_from(self.limits.calls).unwrap_or(u32::MAX);
+        let places = &self.places.calls;
+        let drained = tokio::time::timeout(self.deadlines().drain, places.acquire_many(all));
+        if drained.await.is_err() {
+            tracing::warn!("calls were still in flight; their outcome is recorded as unknown");
+            self.health.cut.cancel();
+            // Each call records its outcome by then, or is closed by the node's stop record.
+            drop(tokio::time::timeout(CUT_WITHIN, places.acquire_many(all)).await);
+        }
+        self.servers.close();
+        self.tasks.close();
+        // Wait for clients that are still reading the end of a response.
+        drop(tokio::time::timeout(CUT_WITHIN, self.tasks.wait()).await);
+        self.ledger.flush_refusals().await;
+    }
+
+    /// Takes a slot for one call, if the node accepts calls, is a voter, and has fewer than
+    /// `limits.calls` in flight.
+    pub(crate) fn take_call_slot(&self) -> Result<OwnedSemaphorePermit, Refusal> {
+        // Check this first: a shutdown waits for all slots, so none is free during one.
+        let open = self.health.check_open();
+        let place = open.and_then(|()| self.health.check_vote()).and_then(|()| {
+            let place = Arc::clone(&self.places.calls).try_acquire_owned();
+            place.map_err(|_none_free| Refusal::Busy)
+        });
+        place.inspect_err(|refusal| self.metrics.refused(refusal))
+    }
+
+    /// The number of in-flight calls.
+    pub fn calls(&self) -> usize {
+        let free = self.places.calls.available_permits();
+        self.limits.calls.saturating_sub(free)
+    }
+
+    /// Counts a rejected request in the metrics, against the grant's budget, and for the audit log.
+    pub(crate) fn note_refusal(&self, grant: &Grant, refusal: &Refusal) {
+        self.metrics.refused(refusal);
+        if refusal.is_denial() {
+            self.metrics.denied(grant.server);
+        }
+        self.ledger.note_refusal(grant, refusal);
+    }
+
+    /// Counts a rejected unauthenticated request, in the metrics and for the audit log.
+    pub(crate) fn note_unauthenticated(&self, source: Option<IpAddr>, refusal: &Refusal) {
+        self.metrics.refused(refusal);
+        self.ledger.note_unauthenticated(source, refusal);
+    }
+
+    /// Counts a proof of possession that the token endpoint has rejected.
+    pub fn note_unproven(&self, fault: SenderFault) {
+        let reason = Unauthenticated::Sender(fault, None);
+        self.note_unauthenticated(None, &Refusal::Unauthenticated(reason));
+    }
+
+    /// The labels that the active policies assign, except for the policy named `policy`.
+    pub async fn labels_of_other_policies(&self, policy: &str) -> BTreeSet<String> {
+        self.policies.labels_of_other_policies(policy).await
+    }
+
+    /// Whether any active policy captures calls, regardless of the cluster's setting.
+    pub fn any_policy_captures(&self) -> bool {
+        self.policies.any_captures()
+    }
+
+    /// The queue of traced calls. `None` if tracing is off.
+    pub fn traces(&self) -> Option<&TraceQueue> {
+        self.metrics.traces.as_ref()
+    }
+
+    /// The servers that this node cannot call for a reason inside the gateway, by name.
+    pub fn outages(&self) -> BTreeMap<String, ServerOutage> {
+        let now = self.clock.moment();
+        self.replica
+            .read(|state| self.ledger.outages.all(state, now))
+    }
+
+    /// For each reason, when a payload was last not captured, in microseconds since 1970.
+    pub fn last_uncaptured(&self) -> BTreeMap<String, u64> {
+        self.ledger.uncaptured.last_times()
+    }
+
+    /// Adds the metrics of calls.
+    pub fn scrape(&self, scrape: &mut Scrape) {
+        scrape.count(&table::CALLS, &[], self.calls() as u64);
+        self.ledger.uncaptured.scrape(scrape);
+        for (server, outage) in self.outages() {
+            scrape.flag(&table::SERVER_OUTAGE, &[&server, outage.reason], true);
+        }
+        self.replica.read(|state| {
+            self.metrics.scrape(state, scrape);
+            self.sessions
+                .catalog
+                .scrape(state, self.clock.moment(), scrape);
+        });
+        scrape.count(
+            &table::AGGREGATE_SESSIONS,
+            &[],
+            self.sessions.merged.len() as u64,
+        );
+    }
+}
