@@ -87,6 +87,7 @@ endif
 
 lint: setup ## Check formatting, lints, licences, scripts, workflows and the manual's terms
 	python3 -B tests/docs/terms.py
+	python3 -B tests/lint/names.py
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	bash tests/lint/dependencies
@@ -161,7 +162,7 @@ all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and eve
 	$(PROGRAMS)/recheck
 	$(PROGRAMS)/learn
 	$(PROGRAMS)/signing
-	$(PROGRAMS)/book
+	$(PROGRAMS)/audit_log
 
 # Cedar has a target folder of its own: it builds some of the same crates with other features.
 comparison: setup #bench A decision's cost compared with serde_json's and Cedar's (builds Cedar first)
@@ -205,7 +206,7 @@ chaos: setup #suite Three real nodes under the faults of SEED (1), for CHAOS_SEC
 	$(PROGRAMS)/loadtest chaos --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 	$(PROGRAMS)/loadtest credentials --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test cli_cluster ::chaos -- --nocapture --test-threads 1
-	TOLLBOOK_CHAOS=1 $(END_TO_END) --test gate aggregate:: -- --nocapture
+	TOLLBOOK_CHAOS=1 $(END_TO_END) --test gateway aggregate:: -- --nocapture
 
 crashes: setup #suite A real node killed at every kind of write it makes, KILLS (50) times; needs root
 	$(ALL_PROGRAMS)
