@@ -8,20 +8,20 @@
 //!   module that accesses the disk.
 //!
 //! ```
-//! use tollbook_clients::{Client, Does, GateLink, read, variable};
+//! use tollbook_clients::{Client, GatewayLink, ImportAction, read, variable};
 //!
 //! let text = r#"{ "mcpServers": { "github": {
 //!   "url": "https://mcp.example/", "headers": { "Authorization": "Bearer 12345" } } } }"#;
 //! let import = read(Client::Cursor, text, &["gate.example"])?;
-//! let Does::Move(server) = &import.entries()[0].does else {
+//! let ImportAction::Move(server) = &import.entries()[0].does else {
 //!     panic!("the entry has a plaintext secret");
 //! };
 //! assert_eq!(server.headers(), ["Authorization: Bearer {stored:github.authorization}"]);
 //! let edited = import.edit(|server| {
-//!     Some(GateLink {
+//!     Some(GatewayLink {
 //!         endpoint: "https://gate.example/mcp/1/".to_owned(),
 //!         variable: variable(server.name()),
-//!         program: "/usr/bin/tollbook".to_owned(),
+//!         executable: "/usr/bin/tollbook".to_owned(),
 //!         token_file: "/home/me/.tollbook/github.token".to_owned(),
 //!     })
 //! })?;

@@ -117,7 +117,8 @@ fn broken_answers() -> Vec<([&'static str; 4], MockAction)> {
             MockAction::Say(ssh)),
         (["another protocol", "rpc_error", "reply_unreadable", "protocol"],
             MockAction::Say(switch)),
-        (["two lengths", "rpc_error", "reply_unreadable", "HTTP/1.1"], MockAction::Say(two_lengths(OURS))),
+        (["two lengths", "rpc_error", "reply_unreadable", "HTTP/1.1"],
+            MockAction::Say(two_lengths(OURS))),
     ]
 }
 

@@ -278,7 +278,8 @@ fn a_pending_change_does_not_apply_to_the_next_holder_of_a_name() {
         ("role", ToolCommand::RoleRemove { actor, user }.into()),
     ];
     for (id, command) in pending.clone() {
-        world.one(propose(id, set("root", None, &[command])));
+        // The grant makes each set wait: removing a role needs no approval.
+        world.one(propose(id, set("root", None, &[command, new_grant(1)])));
     }
     world.one(propose("a", set("root", None, &[rename("cat", "kim")])));
     assert_eq!(decide(&mut world, "bob", "a"), Ok(()));

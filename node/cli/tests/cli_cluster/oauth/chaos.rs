@@ -162,7 +162,7 @@ fn kill(fixture: &mut SsoFixture, name: &str, death: CrashPoint) -> JoinHandle<(
     match death {
         CrashPoint::Committed => assert_eq!(Message::read(&call).unwrap().body, RESULT),
         CrashPoint::Unanswered | CrashPoint::Unsent => {
-            arrived.recv_timeout(Duration::from_secs(30)).unwrap()
+            arrived.recv_timeout(Duration::from_secs(30)).unwrap();
         }
     }
     fixture.nodes[2].kill();

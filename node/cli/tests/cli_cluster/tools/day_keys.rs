@@ -161,7 +161,8 @@ fn after_an_upgrade_a_hold_covers_a_grant_that_was_revoked_under_a_former_name()
 
 #[test]
 fn an_erasure_neither_reaches_nor_hides_another_holder_of_a_name() {
-    let (office, ..) = with_past_keys();
+    let (office, first, _) = with_past_keys();
+    first.call("a", &json!({"n": 0}));
     office.run("user rename ann anna", 0);
     office.run("grant revoke s", 0);
     office.agent("s", &json!({})).call("a", &json!({"n": 1}));
@@ -171,11 +172,8 @@ fn an_erasure_neither_reaches_nor_hides_another_holder_of_a_name() {
     }
     let other = office.json("user show ann")["id"].clone();
     let erased = office.json("audit erase --user anna --to today");
-    assert_eq!(erased["records"].as_array().unwrap().len(), 3);
-    assert_has(
-        erased["warnings"][0].as_str().unwrap(),
-        other.as_str().unwrap(),
-    );
+    assert_eq!(erased["records"].as_array().unwrap().len(), 4);
+    assert_has(&erased["warnings"].to_string(), other.as_str().unwrap());
 }
 
 #[test]
