@@ -13,7 +13,7 @@ const [browser, company] = await Promise.all([launch(), new Company().setUp()]);
 after(() => Promise.all([browser.close(), company.remove()]));
 
 test("verify.html checks a million records from a disk", async (t) => {
-  await run("book", "--make", `${company.home}/copy`, "1000000");
+  await run("audit_log", "--make", `${company.home}/copy`, "1000000");
   const page = await open(browser, `file://${process.cwd()}/verify.html`);
   await page.context().setOffline(true);
   await page.getByLabel("Audit log folder").setInputFiles(`${company.home}/copy`);
