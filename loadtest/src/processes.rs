@@ -222,7 +222,7 @@ impl Gateway {
         let node = self.dir.path().join("node");
         tollbook(&["audit", "verify", &node.to_string_lossy()])?;
         let agreed = reconcile::check(&node, &self.answers, upstream.calls(DENIED_TOOL)?);
-        println!("the book is valid: {}", agreed.map_err(HarnessError)?);
+        println!("the audit log is valid: {}", agreed.map_err(HarnessError)?);
         Ok(())
     }
 }

@@ -163,7 +163,7 @@ fn a_segment_ends_at_an_hour_and_at_a_membership_change() {
         [0, 2]
     );
     audit_log.started();
-    assert_eq!(audit_log.segments.len(), 2, "the hour counts anew");
+    assert_eq!(audit_log.segments.len(), 2, "the hour starts again");
     audit_log.membership();
     assert_eq!(
         audit_log.segments.keys().copied().collect::<Vec<_>>(),
