@@ -100,7 +100,10 @@ pub struct Batch {
 
 /// The highest cluster version that this binary supports, which it reports in `NodeStart`. A state
 /// with a higher `version` has changes that this binary cannot follow.
-pub const MAX_CLUSTER_VERSION: u16 = 18;
+pub const MAX_CLUSTER_VERSION: u16 = 19;
+/// From this cluster version on, a pending change ends when a user that it names is renamed or
+/// removed, and a plan is stale after a shadow policy changes.
+pub const STALE_CHANGES: u16 = 19;
 /// From this cluster version on, a user has an ID that stays the same under every name.
 pub const USER_IDS: u16 = 18;
 /// From this cluster version on, day keys are encrypted and stay on disk.

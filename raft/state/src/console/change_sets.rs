@@ -10,7 +10,7 @@ use crate::audit_log::{BatchProposer, Entry};
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
     ANNOTATIONS, Account, AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, OAuthCommand,
-    PartCommand, PlanOrigin, ProposedChange, ToolCommand, USER_IDS, VaultCommand,
+    PartCommand, PlanOrigin, ProposedChange, STALE_CHANGES, ToolCommand, VaultCommand,
 };
 use crate::effects::{CommandResult, Rejection};
 use crate::users::may_be_same_user;
@@ -91,7 +91,7 @@ impl State {
             .grants_after("")
             .filter_map(|one| Some((one.id, self.binding(&one.id)?)));
         let bindings = bound.map(|binding| encode(&("binding", binding)));
-        let shadows = self.shadows().filter(|_| self.version() >= USER_IDS);
+        let shadows = self.shadows().filter(|_| self.version() >= STALE_CHANGES);
         let shadows = shadows.map(|one| encode(&("shadow", &one.name, one.digest)));
         let all = all
             .chain(shadows)

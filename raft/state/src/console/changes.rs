@@ -12,7 +12,7 @@ use crate::audit_log::Entry;
 use crate::codec::encode;
 use crate::command::{
     ChangeKind, ChangeSet, Micros, Permission, PolicyPut, ProposedChange, RoleAssignment,
-    TwoPersonMode, USER_IDS,
+    STALE_CHANGES, TwoPersonMode,
 };
 use crate::effects::{ApprovalFailure, Bound, CommandResult};
 use crate::grants::AdminChange;
@@ -392,8 +392,8 @@ impl State {
     /// user: they would apply to the name's next holder.
     pub(crate) fn void_changes_of(&mut self, entry: &mut Entry, user: &str) {
         // Members of an earlier version keep the changes that only select the user.
-        let has_ids = self.version() >= USER_IDS;
-        let names_user = |set: &ChangeSet| set.benefits(user) || (has_ids && set.selects(user));
+        let is_strict = self.version() >= STALE_CHANGES;
+        let names_user = |set: &ChangeSet| set.benefits(user) || (is_strict && set.selects(user));
         self.void_changes_where(entry, |one| {
             let mut involved = one.approvers().chain([one.change.actor()]);
             involved.any(|name| may_be_same_user(name, user))

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use tollbook_state::CommandResult;
 use tollbook_state::command::{
-    Command, IntentField, PolicyDigest, SHADOWS, ShadowCommand, ShadowRule, ShadowRuling, USER_IDS,
+    Command, IntentField, PolicyDigest, SHADOWS, STALE_CHANGES, ShadowCommand, ShadowRule,
+    ShadowRuling,
 };
 
 use crate::world::{World, allow, call, intent, policy_put};
@@ -117,7 +118,7 @@ fn a_shadow_needs_its_policy_and_ends_when_it_becomes_active() {
 
 #[test]
 fn a_new_shadow_makes_a_plan_stale_once_files_can_describe_shadows() {
-    for (version, is_stale) in [(SHADOWS, false), (USER_IDS, true)] {
+    for (version, is_stale) in [(STALE_CHANGES - 1, false), (STALE_CHANGES, true)] {
         let mut world = World::of_version(version);
         let before = world.state.configuration_digest();
         world.one(put("p"));

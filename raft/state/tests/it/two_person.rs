@@ -6,8 +6,8 @@ use serde::de::DeserializeOwned;
 
 use tollbook_state::command::{
     Account, AdminCommand, Command, ConsoleCommand, ExportCommand, OAuthCommand, PartCommand,
-    ProposedChange, SenderCommand, ShadowCommand, StaffRole, ToolCommand, TwoPersonMode, USER_IDS,
-    UserCommand, VaultCommand,
+    ProposedChange, STALE_CHANGES, SenderCommand, ShadowCommand, StaffRole, ToolCommand,
+    TwoPersonMode, UserCommand, VaultCommand,
 };
 use tollbook_state::{ApprovalFailure, ApprovalStatus, CommandResult};
 
@@ -43,7 +43,7 @@ const GROUPS: [&str; 10] = [
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
 fn strict() -> World {
-    let mut world = World::of_version(USER_IDS);
+    let mut world = World::of_version(STALE_CHANGES);
     world.run(vec![
         assign(role("root", StaffRole::Administrator, &[])),
         assign(role("bob", StaffRole::Approver, &[])),
@@ -75,7 +75,7 @@ fn variant_of(command: &Command) -> String {
 
 #[test]
 fn role_rules_are_found_however_the_json_is_written() {
-    let mut world = World::of_version(USER_IDS);
+    let mut world = World::of_version(STALE_CHANGES);
     for (text, gives_roles) in [
         (r#"{"roles":[{"role":"reader"}]}"#, true),
         (r#"{"roles":[["administrator",["staff"]]]}"#, true),
