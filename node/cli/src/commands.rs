@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use serde_json::json;
 
 use tollbook_control::dir::Dir;
@@ -34,6 +34,7 @@ mod load;
 mod login;
 mod manual;
 mod out;
+mod overview;
 mod policy;
 mod recover;
 mod role;
@@ -262,7 +263,7 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let ran = if arguments.get(1).is_some_and(|word| word == "confine") {
         sandbox::SandboxArgs::try_parse_from(arguments.into_iter().skip(1)).map(sandbox::run)
     } else {
-        Cli::try_parse_from(arguments).map(|cli| match run(cli.command, cli.output) {
+        parse(arguments).map(|cli| match run(cli.command, cli.output) {
             Err(Failure::Client(ClientError::Pending(change))) => {
                 let output = cli.output.unwrap_or(OutputForm::Table);
                 policy::two_person::pending(&change, output.plain()?)
@@ -275,6 +276,12 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
         Ok(Err(failure)) => failure.report(),
         Err(error) => usage::report(error),
     }
+}
+
+fn parse(arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let mut command = overview::grouped(Cli::command());
+    let mut matches = command.try_get_matches_from_mut(arguments)?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
 }
 
 fn run(command: TopLevelCommand, asked: Option<OutputForm>) -> Result<Exit, Failure> {

@@ -15,8 +15,9 @@ use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 const MAIN_FILE: &str = "tollbook.yaml";
 const SCHEMA_FILE: &str = "tollbook.schema.json";
 
-/// Export servers, policies, shadows, grants, roles, destinations, SSO rules and settings as YAML
+/// Export the cluster's configuration as YAML
 ///
+/// Exports servers, policies, shadows, grants, roles, destinations, SSO rules and settings.
 /// The export has no tokens or credentials. `tollbook plan` and `tollbook apply` read it.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  tollbook export config\n  tollbook export > tollbook.yaml")]
