@@ -217,7 +217,7 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
     let shown = BackupSummary {
         backup: root.display().to_string(),
         verdict: backup.report.verdict.name(),
-        origin: backup.report.origin.clone().unwrap_or_default(),
+        origin: origin(backup),
         taken: time(taken),
         records: state.head().map_or(0, Head::size),
         unsealed: backup.report.unsealed(),
@@ -262,6 +262,14 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
     out::verdict(Exit::Done, out::object(output, &shown, &rows))
 }
 
+/// The backup's log ID. The report has it only if the first record was read, which an incremental
+/// or pruned backup skips.
+fn origin(backup: &backup::Backup) -> String {
+    let of_state = || backup.state.head().map(Head::origin);
+    let origin = backup.report.origin.as_deref().or_else(of_state);
+    origin.unwrap_or_default().to_owned()
+}
+
 fn payload_rows(report: &PayloadReport) -> impl Iterator<Item = (&'static str, String)> {
     let damage = report.damage.iter();
     let damage = damage.map(|damage| ("damaged payloads", damage.to_string()));
@@ -270,7 +278,7 @@ fn payload_rows(report: &PayloadReport) -> impl Iterator<Item = (&'static str, S
 
 fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
     let backup = backup::open_backup(&restore.backup, restore.trust).map_err(of_backup)?;
-    let former = backup.report.origin.clone().unwrap_or_default();
+    let former = origin(&backup);
     let owner = former.split("/tollbook/").next().unwrap_or_default();
     let mut config = Config::default();
     config.node.id = 1;
