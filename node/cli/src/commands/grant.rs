@@ -352,7 +352,8 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
     };
     note(&format!("grant    {} ({})", made.name, made.id));
     if let [only] = servers.as_slice() {
-        note(&format!("endpoint {}", made.endpoint));
+        let endpoint = out::endpoint(&made.endpoint, &made.address, &made.server);
+        note(&format!("endpoint {endpoint}"));
         note(&format!("policy   {}", policy(only)));
     } else {
         note(&format!("endpoint {}", made.address));
@@ -425,7 +426,10 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
             "former token until",
             out::or_dash(grant.former_until.as_deref()),
         ),
-        ("endpoint", grant.endpoint.clone()),
+        (
+            "endpoint",
+            out::endpoint(&grant.endpoint, &grant.address, &grant.server),
+        ),
         ("created", grant.created.clone()),
         ("revision", grant.revision.to_string()),
         ("address", grant.address.clone()),

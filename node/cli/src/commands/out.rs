@@ -8,6 +8,7 @@ use std::io::{self, Write as _};
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
+use tollbook_control::admin::api;
 use tollbook_control::names::{escape_line, escape_text};
 
 use super::{Exit, Failure, Output};
@@ -146,4 +147,42 @@ fn table_text(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String
 /// The value, or `-` if it is missing.
 pub(super) fn or_dash(value: Option<&str>) -> String {
     value.unwrap_or("-").to_owned()
+}
+
+/// A server's endpoint for display: the URL with its name, if the node has one.
+pub(super) fn server_endpoint(server: &api::Server) -> String {
+    let named = server.named_endpoint.as_ref();
+    let named = named.filter(|_| is_routable(&server.name));
+    named.unwrap_or(&server.endpoint).clone()
+}
+
+/// A grant's endpoint for display: the server's name under `address`, which ends in `/mcp/`. An
+/// older node sends no `address`, and may not route by name.
+pub(super) fn endpoint(by_id: &str, address: &str, server: &str) -> String {
+    if address.is_empty() || !is_routable(server) {
+        return by_id.to_owned();
+    }
+    format!("{address}{server}/")
+}
+
+/// Whether a URL with this name reaches the server. Clients drop `.` and `..` from a path, and the
+/// gateway reads a UUID as an ID.
+fn is_routable(name: &str) -> bool {
+    !matches!(name, "" | "." | "..") && uuid::Uuid::try_parse(name).is_err()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_is_shown_by_name_only_if_that_url_works() {
+        let id = "01a2b19d-c244-7238-a90d-ececb63f20d3";
+        let (by_id, address) = ("http://h/mcp/ID/", "http://h/mcp/");
+        assert_eq!(endpoint(by_id, address, "shop"), "http://h/mcp/shop/");
+        assert_eq!(endpoint(by_id, "", "shop"), by_id);
+        for name in ["", ".", "..", id] {
+            assert_eq!(endpoint(by_id, address, name), by_id);
+        }
+    }
 }

@@ -167,7 +167,7 @@ pub(super) fn run(server: ServerCommand, output: Output) -> Result<Exit, Failure
                         server.name.clone(),
                         server.id.clone(),
                         place(server),
-                        server.endpoint.clone(),
+                        out::server_endpoint(server),
                     ]
                 },
             )?;
@@ -209,7 +209,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
     for warning in &server.warnings {
         warn(warning);
     }
-    let place = place(&server);
+    let (place, shown) = (place(&server), out::server_endpoint(&server));
     let api::Server {
         id,
         name,
@@ -227,7 +227,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         ("name", added.name.clone()),
         ("id", added.id.clone()),
         ("url", place),
-        ("endpoint", added.endpoint.clone()),
+        ("endpoint", shown),
     ];
     out::object(output, &added, &rows)
 }
@@ -248,8 +248,8 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
         ("name", server.name.clone()),
         ("id", server.id.clone()),
         ("url", place(server)),
-        ("endpoint", server.endpoint.clone()),
-        ("by name", out::or_dash(server.named_endpoint.as_deref())),
+        ("endpoint", out::server_endpoint(server)),
+        ("by id", server.endpoint.clone()),
         (
             "headers",
             out::or_dash(Some(headers.join(", ").as_str()).filter(|h| !h.is_empty())),
