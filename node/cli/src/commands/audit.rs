@@ -82,15 +82,15 @@ pub(super) enum AuditCommand {
     ///
     /// Needs no running node. The exit codes are those of `audit verify`.
     #[command(after_help = "Example:\n  \
-        tollbook audit report /var/lib/tollbook --grant ci-bot --from 30d \
+        tollbook audit report /var/lib/tollbook --grant ci-bot --since 30d \
         --format html > report.html")]
     Report(evidence::AuditReportArgs),
     /// Export audit records and a report to a folder for offline verification
     ///
     /// With --grant or --user, the folder has only their records, with proofs. Otherwise it has the
-    /// whole audit log, and --from and --to filter only the report and the payloads.
+    /// whole audit log, and --since and --until filter only the report and the payloads.
     #[command(after_help = "Examples:\n  \
-        tollbook audit export /var/lib/tollbook evidence --from 2026-04-01 --to 2026-06-30\n  \
+        tollbook audit export /var/lib/tollbook evidence --since 2026-04-01 --until 2026-06-30\n  \
         tollbook audit export /var/lib/tollbook evidence --user anna@example.com\n  \
         tollbook audit export /var/lib/tollbook evidence --payloads --recipient \"$AGE_KEY\"")]
     Export(evidence::Export),
@@ -201,7 +201,7 @@ pub(super) enum AuditCommand {
     /// be undone. Older backups still contain the keys.
     #[command(after_help = "Examples:\n  \
         tollbook audit erase --grant ci-bot --day 2026-12-31\n  \
-        tollbook audit erase --user anna@example.com --from 2026-10-01 --to 2026-12-31")]
+        tollbook audit erase --user anna@example.com --since 2026-10-01 --until 2026-12-31")]
     Erase(disclosure::EraseArgs),
 }
 
@@ -230,7 +230,7 @@ pub(super) struct SearchArgs {
     #[arg(long, value_name = "GRANT")]
     grant: Option<String>,
     /// Owner of the grant, by ID or by a present or former name
-    #[arg(long, value_name = "USER")]
+    #[arg(long = "user", alias = "owner", value_name = "USER")]
     owner: Option<String>,
     /// Tool name
     #[arg(long, value_name = "TOOL")]

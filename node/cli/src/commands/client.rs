@@ -28,7 +28,7 @@ pub(super) enum ClientCommand {
     /// Report the risks in MCP clients' configuration files (offline)
     ///
     /// Finds servers that bypass the gateway, plaintext secrets, unpinned packages, plain HTTP,
-    /// shell commands, files that others can change, and dangerous tools. It starts no program and
+    /// shell commands, files that others can change, and dangerous tools. It runs no command and
     /// prints no secret. Exits with 3 on a severe finding, or else with 4 on an unreadable file.
     #[command(after_help = "Examples:\n  \
         tollbook client check\n  \
@@ -40,7 +40,7 @@ pub(super) enum ClientCommand {
     /// is detected by file name.
     #[command(after_help = "Examples:\n  \
         tollbook client import\n  \
-        tollbook client import ~/.cursor/mcp.json --apply --owner anna --policy read-only\n  \
+        tollbook client import ~/.cursor/mcp.json --apply --user anna --policy read-only\n  \
         tollbook client import --undo")]
     Import(ImportArgs),
 }

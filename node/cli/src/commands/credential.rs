@@ -25,14 +25,14 @@ pub(super) enum CredentialCommand {
     /// Store a credential, or replace its value
     #[command(after_help = "Examples:\n  \
         tollbook credential set github --from file:/root/github.token\n  \
-        tollbook credential set github --owner anna --from - < anna.token")]
+        tollbook credential set github --user anna --from - < anna.token")]
     Set(CredentialSetArgs),
     /// List credentials, without their values
     #[command(after_help = "Example:\n  tollbook credential list")]
     #[command(alias = "ls")]
     List(CredentialListArgs),
     /// Show a credential, without its value
-    #[command(after_help = "Example:\n  tollbook credential show github --owner anna")]
+    #[command(after_help = "Example:\n  tollbook credential show github --user anna")]
     #[command(alias = "get")]
     Show(CredentialNameArgs),
     /// Remove a credential; calls that need it fail from then on
@@ -91,7 +91,7 @@ pub(super) struct CredentialSetArgs {
     /// Credential name, which servers refer to as `stored:NAME`
     name: String,
     /// User who owns the credential [default: shared by all users]
-    #[arg(long, value_name = "USER")]
+    #[arg(long = "user", alias = "owner", value_name = "USER")]
     owner: Option<String>,
     /// Where to read the value: a file, an environment variable, or `-` for stdin
     #[arg(long, value_name = "file:PATH|env:VAR|-")]
@@ -114,7 +114,7 @@ pub(super) struct CredentialNameArgs {
     /// Credential name
     name: String,
     /// User who owns the credential
-    #[arg(long, value_name = "USER")]
+    #[arg(long = "user", alias = "owner", value_name = "USER")]
     owner: Option<String>,
     #[command(flatten)]
     node: NodeArgs,

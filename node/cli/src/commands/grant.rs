@@ -113,7 +113,7 @@ pub(super) struct GrantCreateArgs {
     #[arg(long, value_name = "POLICY")]
     policy: Option<String>,
     /// User who owns the grant
-    #[arg(long, value_name = "USER")]
+    #[arg(long = "user", alias = "owner", value_name = "USER")]
     owner: Option<String>,
     /// Lifetime, such as `12h`, or expiry date, such as `2027-01-31`
     #[arg(long, value_name = "TIME", default_value = "90d")]

@@ -49,7 +49,7 @@ pub(super) enum Load {
 #[command(after_help = "Examples:\n  \
     tollbook load run http://127.0.0.1:8000/mcp --rate 200 --for 1m --report run.html\n  \
     tollbook load run http://127.0.0.1:8000/mcp --steps 100..1000 --tool get_balance\n  \
-    tollbook load run --direct \"$SERVER\" --gate \"$ENDPOINT\" --token-file agent.token")]
+    tollbook load run --direct \"$SERVER\" --gateway \"$ENDPOINT\" --token-file agent.token")]
 pub(super) struct LoadRunArgs {
     /// MCP endpoint, such as `http://127.0.0.1:8000/mcp`
     #[arg(
@@ -58,11 +58,17 @@ pub(super) struct LoadRunArgs {
         conflicts_with_all = ["direct", "gate"]
     )]
     url: Option<String>,
-    /// The server's own URL, to measure in turns with `--gate` and compare
+    /// The server's own URL, to measure in turns with `--gateway` and compare
     #[arg(long, value_name = "URL", requires = "gate")]
     direct: Option<String>,
     /// The same server's endpoint at the gateway
-    #[arg(id = "gate", long = "gate", value_name = "URL", requires = "direct")]
+    #[arg(
+        id = "gate",
+        long = "gateway",
+        alias = "gate",
+        value_name = "URL",
+        requires = "direct"
+    )]
     gateway: Option<String>,
     /// File with the endpoint's token; in a comparison, the gateway's token
     #[arg(long, value_name = "FILE")]
@@ -117,7 +123,7 @@ pub(super) struct LoadRunArgs {
 
 /// Show a saved report, or compare two runs
 ///
-/// Reads the HTML or JSON that `load run --report` wrote. For a run with `--gate`, the gateway's
+/// Reads the HTML or JSON that `load run --report` wrote. With `--gateway`, the gateway's
 /// figures are compared.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  \

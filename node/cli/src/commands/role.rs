@@ -19,7 +19,7 @@ pub(super) enum RoleCommand {
     #[command(after_help = "Example:\n  \
         tollbook role add ben@example.com --role approver > ben.token")]
     Add {
-        /// User name, as in the --owner of the user's grants
+        /// User name, as in the --user of the user's grants
         #[arg(value_name = "USER")]
         user: String,
         #[command(flatten)]

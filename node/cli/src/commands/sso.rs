@@ -36,23 +36,23 @@ pub(super) enum SsoCommand {
     ///
     /// Exits with 3 if the user would get no access.
     #[command(after_help = "Example:\n  \
-        tollbook sso test sso.json --owner anna@example.com --group engineering")]
+        tollbook sso test sso.json --user anna@example.com --group engineering")]
     Test {
         /// SSO rules file, in JSON
         file: PathBuf,
         /// User to test
-        #[arg(long, value_name = "USER")]
+        #[arg(long = "user", alias = "owner", value_name = "USER")]
         owner: String,
         /// Group that the user belongs to; repeatable
         #[arg(long = "group", value_name = "GROUP")]
         groups: Vec<String>,
     },
     /// List active sign-ins and their clients
-    #[command(after_help = "Example:\n  tollbook sso list --owner anna@example.com")]
+    #[command(after_help = "Example:\n  tollbook sso list --user anna@example.com")]
     #[command(alias = "ls")]
     List {
         /// List only this user's sign-ins
-        #[arg(long, value_name = "USER")]
+        #[arg(long = "user", alias = "owner", value_name = "USER")]
         owner: Option<String>,
         #[command(flatten)]
         node: NodeArgs,

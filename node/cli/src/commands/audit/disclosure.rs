@@ -65,14 +65,14 @@ pub(in crate::commands) struct EraseArgs {
     #[arg(long, group = "whose", alias = "owner")]
     user: Option<String>,
     /// Day in UTC, such as `2026-12-31` or `yesterday`
-    #[arg(long, group = "period", conflicts_with_all = ["from", "to"])]
+    #[arg(long, group = "period", conflicts_with_all = ["since", "until"])]
     day: Option<String>,
     /// First day of the period, in UTC [default: the start of the audit log]
-    #[arg(long, value_name = "DAY", group = "period", alias = "since")]
-    from: Option<String>,
+    #[arg(long, value_name = "DAY", group = "period", alias = "from")]
+    since: Option<String>,
     /// Last day of the period, in UTC [default: today]
-    #[arg(long, value_name = "DAY", group = "period", alias = "until")]
-    to: Option<String>,
+    #[arg(long, value_name = "DAY", group = "period", alias = "to")]
+    until: Option<String>,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -157,7 +157,7 @@ pub(super) fn check(check: &CheckDisclosure) -> Result<Exit, Failure> {
 pub(super) fn erase(erase: EraseArgs, output: Output) -> Result<Exit, Failure> {
     let day = erase.day.as_deref().map(TimeInput::read).transpose();
     let day = day.map_err(|error| failure(Exit::Usage, error))?;
-    let period = EvidenceQuery::new(None, erase.from.as_deref(), erase.to.as_deref());
+    let period = EvidenceQuery::new(None, erase.since.as_deref(), erase.until.as_deref());
     let period = period.map_err(|error| failure(Exit::Usage, error))?;
     let asked = Erasure {
         grant: erase.grant,

@@ -46,6 +46,7 @@ pub(super) fn explain(client: &AdminClient, query: &[(&str, String)]) {
     }
     let shown = |(filter, value): &(&str, String)| match (*filter, value.parse()) {
         ("from", Ok(0)) => None,
+        ("owner", _) => Some(format!(" --user {value}")),
         ("verdict", _) => Some(format!(" --decision {value}")),
         ("since" | "until", Ok(micros)) => Some(format!(" --{filter} {}", time(Micros(micros)))),
         _ => Some(format!(" --{filter} {value}")),

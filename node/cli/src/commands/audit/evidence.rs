@@ -53,11 +53,11 @@ struct EvidenceFilterArgs {
     #[arg(long, value_name = "USER")]
     user: Option<String>,
     /// Start of the period, such as `30d`, `2026-04-01` or `2026-04-01T12:00:00+02:00`
-    #[arg(long, value_name = "TIME")]
-    from: Option<String>,
+    #[arg(long, alias = "from", value_name = "TIME")]
+    since: Option<String>,
     /// End of the period; a date includes the whole day
-    #[arg(long, value_name = "TIME")]
-    to: Option<String>,
+    #[arg(long, alias = "to", value_name = "TIME")]
+    until: Option<String>,
     /// Trust file with the accepted signing keys [default: DIR/trust.policy]
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
@@ -76,9 +76,9 @@ enum EvidenceFormat {
 
 impl EvidenceFilterArgs {
     fn read(&self) -> Result<(EvidenceQuery, VerifyOptions), Failure> {
-        let texts = [&self.grant, &self.from, &self.to].map(Option::as_deref);
-        let [grant, from, to] = texts;
-        let wanted = EvidenceQuery::new(grant, from, to);
+        let texts = [&self.grant, &self.since, &self.until].map(Option::as_deref);
+        let [grant, since, until] = texts;
+        let wanted = EvidenceQuery::new(grant, since, until);
         let wanted = wanted.map_err(|error| failure(Exit::Usage, error))?;
         let options = VerifyOptions {
             trust: self.trust.clone(),

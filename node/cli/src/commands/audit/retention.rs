@@ -42,7 +42,7 @@ pub(in crate::commands) enum HoldCommand {
     /// It stops the erasure of the users' data in the period. Records and payloads are deleted
     /// oldest first, so it also retains those of all users from the start of the period on.
     #[command(after_help = "Example:\n  \
-        tollbook audit hold add case-1042 --user anna@example.com --from 2026-04-01 \
+        tollbook audit hold add case-1042 --user anna@example.com --since 2026-04-01 \
         --reason 'Litigation'")]
     Add(HoldAddArgs),
     /// List legal holds
@@ -68,11 +68,11 @@ pub(in crate::commands) struct HoldAddArgs {
     #[arg(long)]
     user: Vec<String>,
     /// Start of the period, such as `2026-04-01` [default: the start of the audit log]
-    #[arg(long, value_name = "TIME")]
-    from: Option<String>,
+    #[arg(long, alias = "from", value_name = "TIME")]
+    since: Option<String>,
     /// End of the period; a date includes the whole day [default: no end]
-    #[arg(long, value_name = "TIME")]
-    to: Option<String>,
+    #[arg(long, alias = "to", value_name = "TIME")]
+    until: Option<String>,
     /// Reason, for the audit log
     #[arg(long)]
     reason: String,
@@ -111,7 +111,7 @@ pub(super) fn hold(command: HoldCommand, output: Output) -> Result<Exit, Failure
 }
 
 fn add(args: HoldAddArgs, output: Output) -> Result<(), Failure> {
-    let period = EvidenceQuery::new(None, args.from.as_deref(), args.to.as_deref());
+    let period = EvidenceQuery::new(None, args.since.as_deref(), args.until.as_deref());
     let period = period.map_err(|error| failure(Exit::Usage, error))?;
     let hold = HoldConfig {
         name: args.name,
@@ -140,7 +140,7 @@ fn list(all: &[HoldConfig], output: Output) -> Result<(), Failure> {
     out::list(
         output,
         all,
-        &["name", "users", "from", "until", "reason"],
+        &["name", "users", "since", "until", "reason"],
         |hold| {
             let users = Some(hold.users.join(", ")).filter(|users| !users.is_empty());
             vec![

@@ -280,7 +280,7 @@ fn writable(path: &Path) -> Option<ClientFinding> {
         is_severe,
         line: 1,
         entry: None,
-        message: format!("{who}, and so make the client run any program; run `chmod go-w` on it"),
+        message: format!("{who}, and so make the client run any command; run `chmod go-w` on it"),
     })
 }
 

@@ -36,7 +36,7 @@ pub(in crate::commands) struct ImportArgs {
     #[arg(long, requires = "owner", conflicts_with_all = ["undo", "forget"])]
     apply: bool,
     /// User who owns the files and the new grants
-    #[arg(long, value_name = "USER")]
+    #[arg(long = "user", alias = "owner", value_name = "USER")]
     owner: Option<String>,
     /// Policy for the new grants; without one, every call is denied
     #[arg(long, value_name = "POLICY")]
@@ -140,7 +140,7 @@ fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Reports one file, and imports it if `gate` is given. Returns whether a plaintext secret remains
+/// Reports one file, and imports it if given `gateway`. Returns whether a plaintext secret remains
 /// in it.
 fn one(
     asked: &ImportArgs,
@@ -404,7 +404,7 @@ impl ImportTarget {
             return Err(Failure::Argument {
                 name: "--grant",
                 found: grant.name.clone(),
-                wanted: "a new name, or a grant of the user in `--owner`",
+                wanted: "a new name, or a grant of the user in `--user`",
             });
         }
         if grant.servers.iter().all(|one| one.server != server) {

@@ -100,10 +100,7 @@ fn print(listed: &ServerTools, diff: bool, output: Output) -> Result<(), Failure
         ],
         cells,
     )?;
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a person waits for the comparison"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "a user waits for the comparison")]
     let deadline = Instant::now() + DIFF_WITHIN;
     let waiting: Vec<_> = tools
         .iter()
