@@ -3,8 +3,6 @@
 //! Only these two help texts change. The CLI reference, the man pages and shell completions are
 //! made from the ungrouped definition, so they also have the commands that are left out here.
 
-use std::fmt::Write as _;
-
 use clap::Command;
 
 /// How the help of one command lists its subcommands.
@@ -12,6 +10,7 @@ struct Overview {
     /// Each heading, with the names of its commands.
     groups: &'static [(&'static str, &'static str)],
     /// The commands that are left out, because another one does their job.
+    #[cfg(test)]
     covered: &'static str,
 }
 
@@ -37,6 +36,7 @@ const TOP_LEVEL: Overview = Overview {
         ("Utilities", "load completion man"),
     ],
     // By `--version`.
+    #[cfg(test)]
     covered: "version",
 };
 
@@ -53,6 +53,7 @@ const AUDIT: Overview = Overview {
         ),
     ],
     // `export` writes the report, and `tollbook-verify` has all five under the same names.
+    #[cfg(test)]
     covered: "report prove consistency check-proof check-disclosure",
 };
 
@@ -74,18 +75,18 @@ impl Overview {
     fn list(&self, parent: &Command) -> String {
         let names = || self.groups.iter().flat_map(|(_, names)| names.split(' '));
         let width = names().map(str::len).max().unwrap_or(0);
-        let mut list = String::new();
+        let mut lines = Vec::new();
         for (heading, names) in self.groups {
-            let _ = writeln!(list, "\n  {}", heading.to_uppercase());
+            lines.push(format!("\n  {}\n", heading.to_uppercase()));
             for command in names
                 .split(' ')
                 .filter_map(|name| parent.find_subcommand(name))
             {
                 let about = command.get_about().cloned().unwrap_or_default();
-                let _ = writeln!(list, "  {:width$}  {about}", command.get_name());
+                lines.push(format!("  {:width$}  {about}\n", command.get_name()));
             }
         }
-        list
+        lines.concat()
     }
 }
 
