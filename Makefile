@@ -146,7 +146,6 @@ slow-disk: setup #suite Nodes under load must respond in time while their syncs 
 	loadtest/gateways/run slow-disk --tollbook $(PROGRAMS)/tollbook
 
 all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and every microbenchmark
-	bash .ci/unpack etcd-server etcd
 	.ci/install valgrind valgrind
 	$(ALL_PROGRAMS)
 	before=$$($(PREVIOUS) $(firstword $(UPGRADE_FROM))) && \

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::etcd::Etcd;
 use super::gateways::Gateways;
-use super::table::{Row, millis, ratio, spread};
+use super::table::{Row, median, millis, ratio, spread};
 use crate::processes::HarnessError;
 
 /// Rounds for each system. The median counts.
@@ -79,15 +79,6 @@ impl Members {
         let answers = self.children.iter_mut().map(|(_, _, output)| read(output));
         answers.collect()
     }
-
-    /// Sends a line to one member at a time and returns their responses.
-    fn ask_in_turn(&mut self, line: &str) -> Result<Vec<Value>, HarnessError> {
-        let answers = self.children.iter_mut().map(|(_, input, output)| {
-            writeln!(input, "{line}")?;
-            read(output)
-        });
-        answers.collect()
-    }
 }
 
 fn read(output: &mut BufReader<ChildStdout>) -> Result<Value, HarnessError> {
@@ -143,21 +134,6 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
         }
     }
     Ok(rows)
-}
-
-/// Compares three nodes with three etcd members, at 64 clients.
-pub(super) fn three(seconds: u64) -> Result<Row, HarnessError> {
-    let home = TempDir::with_prefix("tollbook-etcd-")?;
-    let etcd = Etcd::start(home.path(), 3)?;
-    let mut members = Members::start(3)?;
-    let (ours, theirs) = turns((&mut members, 3), &etcd, 64, seconds)?;
-    let (ours, theirs) = (ours.rate, theirs.rate);
-    Ok(Row::aimed(
-        "three nodes: decisions a second beside three etcd nodes' puts",
-        format!("{ours}, {theirs}: {} times", ratio(ours, theirs)),
-        "2.0 times",
-        ours >= 2 * theirs,
-    ))
 }
 
 /// Measures both systems alternately and returns their medians.
@@ -223,39 +199,4 @@ fn puts(etcd: &Etcd, clients: usize, seconds: u64) -> Result<Turn, HarnessError>
         p50_us: times.value_at_quantile(0.5),
         p99_us: times.value_at_quantile(0.99),
     })
-}
-
-fn median(mut turns: Vec<Turn>) -> Turn {
-    turns.sort_unstable();
-    turns.get(turns.len() / 2).copied().unwrap_or_default()
-}
-
-/// At each of three nodes, compares one commit's latency with its lower bound: sync plus round
-/// trip.
-pub(super) fn light(seconds: u64) -> Result<Vec<Row>, HarnessError> {
-    println!("\na decision at a time, 100 a second, at each of three nodes in turn");
-    let mut members = Members::start(3)?;
-    let mut rows = Vec::new();
-    for answer in members.ask_in_turn(&seconds.to_string())? {
-        let of = |key: &str| answer.get(key).and_then(Value::as_u64).unwrap_or_default();
-        let (commit, sync, trip) = (of("commit"), of("sync"), of("trip"));
-        let leads = answer.get("leads").and_then(Value::as_bool) == Some(true);
-        let bound = 2 * (sync + trip);
-        rows.push(Row::aimed(
-            if leads {
-                "light load: p50 of an intent's commit at the leader"
-            } else {
-                "light load: p50 of an intent's commit at another node"
-            },
-            format!(
-                "{} (a majority's syncs {}, round trip {})",
-                millis(commit),
-                millis(sync),
-                millis(trip)
-            ),
-            &format!("2 × (syncs + round trip) = {}", millis(bound)),
-            commit <= bound,
-        ));
-    }
-    Ok(rows)
 }

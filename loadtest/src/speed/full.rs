@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::gateways::Gateways;
 use super::load::{CallEnding, Load, count};
-use super::machine::field;
-use super::table::{Row, quantiles, spread};
+use super::machine::resident_kib;
+use super::table::{Row, median, quantiles, spread};
 use crate::processes::HarnessError;
 
 /// The total across all nodes.
@@ -41,8 +41,8 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     let rate = u64::try_from(served).unwrap_or(u64::MAX) / seconds.max(1);
     let early = held.len() / 5;
     let (early, late) = (
-        median(held.get(early..early * 2)),
-        median(held.get(early * 4..)),
+        median(held.get(early..early * 2).unwrap_or_default().to_vec()),
+        median(held.get(early * 4..).unwrap_or_default().to_vec()),
     );
     let growth = late.saturating_sub(early) * 100 / early.max(1);
     Ok(vec![
@@ -79,9 +79,7 @@ fn watch_memory(gateways: &Gateways, seconds: u64) -> Result<Vec<u64>, HarnessEr
         for node in &gateways.nodes {
             let ended = || HarnessError::new(format!("{} does not run", node.name));
             let pid = node.pid().ok_or_else(ended)?;
-            let resident = field(&format!("/proc/{pid}/status"), "VmRSS")?;
-            let kib = resident.split(' ').next().and_then(|kib| kib.parse().ok());
-            largest = largest.max(kib.ok_or_else(ended)?);
+            largest = largest.max(resident_kib(pid)?);
         }
         held.push(largest);
     }
@@ -95,10 +93,4 @@ fn term(gateways: &Gateways) -> Result<u64, HarnessError> {
     let status: Value = serde_json::from_str(&status).unwrap_or_default();
     let term = status.get("term").and_then(Value::as_u64);
     term.ok_or_else(|| HarnessError::new("a status without a term".into()))
-}
-
-fn median(held: Option<&[u64]>) -> u64 {
-    let mut held = held.unwrap_or_default().to_vec();
-    held.sort_unstable();
-    held.get(held.len() / 2).copied().unwrap_or_default()
 }

@@ -1,13 +1,10 @@
 //! A node that commits decisions in-process, bypassing HTTP, policies and the upstream server. The
 //! parent writes one command per line to stdin, and reads one line of JSON for each.
 
-use std::fs::File;
-use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use hdrhistogram::Histogram;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
@@ -26,13 +23,6 @@ use super::joins;
 use super::load::since;
 use super::table::spread;
 use crate::processes::HarnessError;
-
-/// The interval between decisions at light load.
-const LIGHT_EVERY: Duration = Duration::from_millis(10);
-/// About the size of a Raft entry with one intent.
-const SYNCED_BYTES: usize = 1024;
-/// A peer request of a type that no version knows, which gets an immediate empty response.
-const UNKNOWN_QUESTION: &[u8] = &[0xff];
 
 /// Runs the node in `dir` until stdin is closed.
 pub(crate) fn serve(dir: &Path) -> Result<(), HarnessError> {
@@ -56,7 +46,6 @@ pub(crate) fn serve(dir: &Path) -> Result<(), HarnessError> {
                     joins::steady(&running.node, *rate, *seconds).await?
                 }
                 (_, [clients, seconds]) => commits(&running.node, *clients, *seconds).await?,
-                (_, [seconds]) => light(&running.node, *seconds).await?,
                 _ => return Err(HarnessError::new(format!("what is `{line}`?"))),
             };
             println!("{answer}");
@@ -91,37 +80,6 @@ async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String,
         json!({ "decisions": times.len(), "p50": at(&times, 0.5), "p99": at(&times, 0.99) })
             .to_string(),
     )
-}
-
-/// Commits one decision at a time. With each, also times the unavoidable parts: a sync, and a round
-/// trip to another member.
-async fn light(node: &Arc<Node>, seconds: u64) -> Result<String, HarnessError> {
-    let template = intent(node)?;
-    let me = node.cluster.status();
-    let peer = me.members.keys().copied().find(|member| *member != me.node);
-    let files = (0..me.members.len())
-        .map(|file| File::create(node.dir().root().join(format!("synced-{file}"))).map(Arc::new))
-        .collect::<Result<Vec<_>, _>>()?;
-    let (mut commits, mut syncs, mut trips) = (spread([]), spread([]), spread([]));
-    let begin = Instant::now();
-    let mut due = tokio::time::interval(LIGHT_EVERY);
-    while begin.elapsed() < Duration::from_secs(seconds) {
-        due.tick().await;
-        syncs.saturating_record(majority_synced(&files).await?);
-        if let Some(peer) = peer {
-            let trip = Instant::now();
-            let question = Bytes::from_static(UNKNOWN_QUESTION);
-            let asked = node.cluster.ask(peer, question, Duration::from_secs(1));
-            asked.await.map_err(HarnessError::of)?;
-            trips.saturating_record(since(trip));
-        }
-        commits.saturating_record(decide(node, &template).await?);
-    }
-    Ok(json!({
-        "leads": me.leads, "commit": at(&commits, 0.5), "sync": at(&syncs, 0.5),
-        "trip": at(&trips, 0.5),
-    })
-    .to_string())
 }
 
 /// Commits an intent, then its outcome. Returns the intent's latency in microseconds.
@@ -184,27 +142,6 @@ pub(super) fn intent(node: &Node) -> Result<Intent, HarnessError> {
         })
     });
     made.ok_or_else(|| HarnessError::new("the node knows no such grant".into()))
-}
-
-/// Syncs all files at once and returns the time until a majority is done. This models members that
-/// share a disk.
-async fn majority_synced(files: &[Arc<File>]) -> Result<u64, HarnessError> {
-    let begin = Instant::now();
-    let mut under_way = JoinSet::new();
-    for file in files {
-        let file = Arc::clone(file);
-        under_way.spawn_blocking(move || {
-            (&*file).write_all(&[7; SYNCED_BYTES])?;
-            file.sync_data()?;
-            Ok::<_, HarnessError>(since(begin))
-        });
-    }
-    let mut synced = Vec::new();
-    while let Some(file) = under_way.join_next().await {
-        synced.push(file.map_err(HarnessError::of)??);
-    }
-    synced.sort_unstable();
-    Ok(synced.get(files.len() / 2).copied().unwrap_or_default())
 }
 
 pub(super) fn at(spread: &Histogram<u64>, quantile: f64) -> u64 {

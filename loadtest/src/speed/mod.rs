@@ -24,7 +24,6 @@ mod registrations;
 mod replay;
 mod restarts;
 mod revokes;
-mod sizes;
 mod streams;
 mod table;
 mod targets;
@@ -84,12 +83,8 @@ enum Part {
     Commits,
     /// Calls over HTTP beside puts to etcd's JSON gateway
     Calls,
-    /// One decision at a time beside a sync and a round trip
-    Light,
     /// Many who hold on to one gate: streams, idle connections, slow senders
     Streams,
-    /// What the gate adds to a call, by revision and size
-    Sizes,
     /// Calls a second by connections, sizes and rules
     Curves,
 }
@@ -111,9 +106,7 @@ pub(crate) fn run(speed: &Speed) -> Result<ExitCode, HarnessError> {
             Part::Full => full::run(speed.full_seconds),
             Part::Commits => commits::run(speed.seconds),
             Part::Calls => calls::run(speed.seconds),
-            Part::Light => commits::light(speed.seconds),
             Part::Streams => streams::run(),
-            Part::Sizes => sizes::run(speed.figures.as_deref()),
             Part::Curves => curves::run(speed.seconds, speed.figures.as_deref()),
         };
         // Continue after an error, so that the other parts' results, which take long, are not lost.

@@ -9,8 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::machine;
-use super::table::{Row, millis, ratio};
-use super::targets::median;
+use super::table::{Row, median, millis, ratio};
 use crate::cluster::{http, nodes};
 use crate::drive;
 use crate::processes::{Gateway, HarnessError, Upstream, executable};

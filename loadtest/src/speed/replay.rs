@@ -7,8 +7,7 @@ use tempfile::TempDir;
 use tollbook_control::admin::api::ReplayReport;
 
 use super::load::since;
-use super::table::{Row, millis, ratio};
-use super::targets::median;
+use super::table::{Row, median, millis, ratio};
 use crate::cluster::nodes::scratch;
 use crate::drive;
 use crate::processes::{Gateway, HarnessError, POLICY, Upstream, executable};

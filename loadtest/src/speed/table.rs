@@ -105,6 +105,12 @@ pub(super) fn spread(micros: impl IntoIterator<Item = u64>) -> Histogram<u64> {
     spread
 }
 
+/// The median, or the default value if there are no values.
+pub(super) fn median<T: Copy + Default + Ord>(mut values: Vec<T>) -> T {
+    values.sort_unstable();
+    values.get(values.len() / 2).copied().unwrap_or_default()
+}
+
 /// Formats p50, p99 and the maximum.
 pub(super) fn quantiles(spread: &Histogram<u64>) -> String {
     let at = |quantile| millis(spread.value_at_quantile(quantile));
