@@ -16,8 +16,6 @@ type Imports = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Folders that still have a cycle. The list may only get shorter.
 const TANGLED: &[&str] = &[
-    "loadtest/src/cluster",
-    "loadtest/src/speed",
     "node/cli/src/commands",
     "node/cli/src/load",
     "node/control/src/config",

@@ -3,8 +3,6 @@
 
 use std::path::{Path, PathBuf};
 
-use super::nodes::scratch;
-
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
 /// Whether nodes' clocks can be set here.
@@ -30,7 +28,7 @@ pub(crate) fn environment(dir: &Path) -> Vec<(&'static str, PathBuf)> {
 pub(crate) fn set(dir: &Path, ahead: i64) -> std::io::Result<()> {
     // Rename atomically, since a partly written file would not be a valid offset.
     let new = dir.with_extension("clock.new");
-    scratch(&new, &format!("{ahead:+}\n"))?;
+    std::fs::write(&new, format!("{ahead:+}\n"))?;
     std::fs::rename(new, file(dir))
 }
 

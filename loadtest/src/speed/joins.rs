@@ -2,22 +2,13 @@
 //! and the impact on calls.
 
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::{Value, json};
-use tokio::task::JoinSet;
-
-use tollbook_control::node::Node;
-use tollbook_state::command::{Command, DayKey, GrantId, Micros, Window};
-use tollbook_state::{Account, CommandResult, Counter, CounterKey};
+use serde_json::Value;
 
 use super::commits::Members;
-use super::gateways::GRANT;
-use super::load::since;
-use super::member::{at, decide, intent};
-use super::table::{Row, millis, print, ratio, spread};
+use super::table::{Row, millis, print, ratio};
 use crate::cluster::CHECK_EVERY;
 use crate::processes::HarnessError;
 
@@ -37,13 +28,6 @@ pub(crate) struct Join {
     #[arg(long, default_value_t = 60)]
     within: u64,
 }
-
-/// The number of in-flight commands while the state is filled.
-const AT_ONCE: usize = 4096;
-/// Counters per command.
-const COUNTERS: u64 = 256;
-/// 2100-01-01, later than the end of any call's window.
-const FAR: u64 = 4_102_444_800_000_000;
 
 /// Runs the benchmark. Fails if a target was missed.
 pub(crate) fn run(join: &Join) -> Result<ExitCode, HarnessError> {
@@ -113,95 +97,4 @@ pub(crate) fn run(join: &Join) -> Result<ExitCode, HarnessError> {
             felt <= 2 * usual,
         ),
     ]))
-}
-
-/// Half of the rows are counters, half are day keys.
-pub(super) async fn fill(node: &Arc<Node>, rows: u64) -> Result<String, HarnessError> {
-    let grant = node
-        .cluster
-        .read(|state| state.grant_by_label(GRANT).map(|grant| grant.id));
-    let grant = grant.ok_or_else(|| HarnessError::new("the node knows no such grant".into()))?;
-    let counters = (0..rows / 2 / COUNTERS).map(|part| counters(grant, part));
-    let keys = (0..rows / 2).map(|day| Command::DayKeyPut {
-        grant,
-        day: u32::try_from(day + 30_000).unwrap_or(u32::MAX),
-        key: DayKey([7; 32]),
-    });
-    let mut under_way = JoinSet::new();
-    for command in counters.chain(keys) {
-        if under_way.len() >= AT_ONCE
-            && let Some(done) = under_way.join_next().await
-        {
-            taken(done.map_err(HarnessError::of)?)?;
-        }
-        let node = Arc::clone(node);
-        under_way.spawn(async move { node.cluster.commit(&command).await });
-    }
-    while let Some(done) = under_way.join_next().await {
-        taken(done.map_err(HarnessError::of)?)?;
-    }
-    Ok(json!({ "rows": rows }).to_string())
-}
-
-fn taken(result: Result<CommandResult, impl std::fmt::Display>) -> Result<(), HarnessError> {
-    let result = result.map_err(HarnessError::of)?;
-    if matches!(
-        result,
-        CommandResult::Put { .. } | CommandResult::Recorded { .. }
-    ) {
-        Ok(())
-    } else {
-        Err(HarnessError::new(format!(
-            "a row was not taken: {result:?}"
-        )))
-    }
-}
-
-fn counters(grant: GrantId, part: u64) -> Command {
-    let counter = |number| Counter {
-        key: CounterKey {
-            end: Micros(FAR),
-            start: Micros(FAR - 1),
-            window: Window::Month,
-            account: Account::Grant(grant),
-            counter: format!("counter-{number}"),
-        },
-        used: 1,
-    };
-    let from = part * COUNTERS;
-    Command::CountersPut {
-        actor: "loadtest".into(),
-        counters: (from..from + COUNTERS).map(counter).collect(),
-    }
-}
-
-/// Runs an open loop: starts `rate` calls per second, regardless of earlier calls.
-pub(super) async fn steady(
-    node: &Arc<Node>,
-    rate: u64,
-    seconds: u64,
-) -> Result<String, HarnessError> {
-    let template = Arc::new(intent(node)?);
-    let mut under_way = JoinSet::new();
-    let mut due = tokio::time::interval(Duration::from_micros(1_000_000 / rate.max(1)));
-    for _ in 0..rate * seconds {
-        due.tick().await;
-        let (node, template) = (Arc::clone(node), Arc::clone(&template));
-        under_way.spawn(async move {
-            let begin = Instant::now();
-            decide(&node, &template).await.map(|_| since(begin))
-        });
-    }
-    let (mut times, mut failed) = (spread([]), 0);
-    while let Some(call) = under_way.join_next().await {
-        match call.map_err(HarnessError::of)? {
-            Ok(took) => times.saturating_record(took),
-            Err(_) => failed += 1,
-        }
-    }
-    let term = node.cluster.status().term;
-    Ok(json!({
-        "failed": failed, "term": term, "p50": at(&times, 0.5), "p99": at(&times, 0.99),
-    })
-    .to_string())
 }

@@ -13,16 +13,23 @@ use uuid::Uuid;
 
 use tollbook_control::dir::Dir;
 use tollbook_control::node::{Node, ServingNode, StartOptions};
-use tollbook_state::CommandResult;
 use tollbook_state::command::{
-    CallId, Charge, Command, Decision, Element, Intent, Outcome, Status,
+    CallId, Charge, Command, DayKey, Decision, Element, GrantId, Intent, Micros, Outcome, Status,
+    Window,
 };
+use tollbook_state::{Account, CommandResult, Counter, CounterKey};
 
 use super::gateways::GRANT;
-use super::joins;
 use super::load::since;
 use super::table::spread;
 use crate::processes::HarnessError;
+
+/// The number of in-flight commands while the state is filled.
+const AT_ONCE: usize = 4096;
+/// Counters per command.
+const COUNTERS: u64 = 256;
+/// 2100-01-01, later than the end of any call's window.
+const FAR: u64 = 4_102_444_800_000_000;
 
 /// Runs the node in `dir` until stdin is closed.
 pub(crate) fn serve(dir: &Path) -> Result<(), HarnessError> {
@@ -41,10 +48,8 @@ pub(crate) fn serve(dir: &Path) -> Result<(), HarnessError> {
             let numbers: Vec<u64> = line.split(' ').flat_map(str::parse).collect();
             let word = line.split(' ').next().unwrap_or_default();
             let answer = match (word, &*numbers) {
-                ("fill", [rows]) => joins::fill(&running.node, *rows).await?,
-                ("steady", [rate, seconds]) => {
-                    joins::steady(&running.node, *rate, *seconds).await?
-                }
+                ("fill", [rows]) => fill(&running.node, *rows).await?,
+                ("steady", [rate, seconds]) => steady(&running.node, *rate, *seconds).await?,
                 (_, [clients, seconds]) => commits(&running.node, *clients, *seconds).await?,
                 _ => return Err(HarnessError::new(format!("what is `{line}`?"))),
             };
@@ -83,7 +88,7 @@ async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String,
 }
 
 /// Commits an intent, then its outcome. Returns the intent's latency in microseconds.
-pub(super) async fn decide(node: &Node, template: &Intent) -> Result<u64, HarnessError> {
+async fn decide(node: &Node, template: &Intent) -> Result<u64, HarnessError> {
     let call = CallId(Uuid::now_v7().into_bytes());
     let mut intent = template.clone();
     for element in &mut intent.elements {
@@ -111,7 +116,7 @@ pub(super) async fn decide(node: &Node, template: &Intent) -> Result<u64, Harnes
 }
 
 /// The intent that the gateway would commit for a call under the grant.
-pub(super) fn intent(node: &Node) -> Result<Intent, HarnessError> {
+fn intent(node: &Node) -> Result<Intent, HarnessError> {
     let made = node.cluster.read(|state| {
         let grant = state.grant_by_label(GRANT)?;
         Some(Intent {
@@ -144,6 +149,93 @@ pub(super) fn intent(node: &Node) -> Result<Intent, HarnessError> {
     made.ok_or_else(|| HarnessError::new("the node knows no such grant".into()))
 }
 
-pub(super) fn at(spread: &Histogram<u64>, quantile: f64) -> u64 {
+fn at(spread: &Histogram<u64>, quantile: f64) -> u64 {
     spread.value_at_quantile(quantile)
+}
+
+/// Half of the rows are counters, half are day keys.
+async fn fill(node: &Arc<Node>, rows: u64) -> Result<String, HarnessError> {
+    let grant = node
+        .cluster
+        .read(|state| state.grant_by_label(GRANT).map(|grant| grant.id));
+    let grant = grant.ok_or_else(|| HarnessError::new("the node knows no such grant".into()))?;
+    let counters = (0..rows / 2 / COUNTERS).map(|part| counters(grant, part));
+    let keys = (0..rows / 2).map(|day| Command::DayKeyPut {
+        grant,
+        day: u32::try_from(day + 30_000).unwrap_or(u32::MAX),
+        key: DayKey([7; 32]),
+    });
+    let mut under_way = JoinSet::new();
+    for command in counters.chain(keys) {
+        if under_way.len() >= AT_ONCE
+            && let Some(done) = under_way.join_next().await
+        {
+            taken(done.map_err(HarnessError::of)?)?;
+        }
+        let node = Arc::clone(node);
+        under_way.spawn(async move { node.cluster.commit(&command).await });
+    }
+    while let Some(done) = under_way.join_next().await {
+        taken(done.map_err(HarnessError::of)?)?;
+    }
+    Ok(json!({ "rows": rows }).to_string())
+}
+
+fn taken(result: Result<CommandResult, impl std::fmt::Display>) -> Result<(), HarnessError> {
+    let result = result.map_err(HarnessError::of)?;
+    if matches!(
+        result,
+        CommandResult::Put { .. } | CommandResult::Recorded { .. }
+    ) {
+        Ok(())
+    } else {
+        Err(HarnessError::new(format!(
+            "a row was not taken: {result:?}"
+        )))
+    }
+}
+
+fn counters(grant: GrantId, part: u64) -> Command {
+    let counter = |number| Counter {
+        key: CounterKey {
+            end: Micros(FAR),
+            start: Micros(FAR - 1),
+            window: Window::Month,
+            account: Account::Grant(grant),
+            counter: format!("counter-{number}"),
+        },
+        used: 1,
+    };
+    let from = part * COUNTERS;
+    Command::CountersPut {
+        actor: "loadtest".into(),
+        counters: (from..from + COUNTERS).map(counter).collect(),
+    }
+}
+
+/// Runs an open loop: starts `rate` calls per second, regardless of earlier calls.
+async fn steady(node: &Arc<Node>, rate: u64, seconds: u64) -> Result<String, HarnessError> {
+    let template = Arc::new(intent(node)?);
+    let mut under_way = JoinSet::new();
+    let mut due = tokio::time::interval(Duration::from_micros(1_000_000 / rate.max(1)));
+    for _ in 0..rate * seconds {
+        due.tick().await;
+        let (node, template) = (Arc::clone(node), Arc::clone(&template));
+        under_way.spawn(async move {
+            let begin = Instant::now();
+            decide(&node, &template).await.map(|_| since(begin))
+        });
+    }
+    let (mut times, mut failed) = (spread([]), 0);
+    while let Some(call) = under_way.join_next().await {
+        match call.map_err(HarnessError::of)? {
+            Ok(took) => times.saturating_record(took),
+            Err(_) => failed += 1,
+        }
+    }
+    let term = node.cluster.status().term;
+    Ok(json!({
+        "failed": failed, "term": term, "p50": at(&times, 0.5), "p99": at(&times, 0.99),
+    })
+    .to_string())
 }
