@@ -3,13 +3,16 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use tempfile::TempDir;
+use serde::Deserialize;
+use tempfile::{NamedTempFile, TempDir};
 use tokio_util::task::TaskTracker;
 
-use crate::drive::{DENIED_TOOL, ResponseCounts, Target};
+use crate::drive::{self, ALLOWED_TOOL, DENIED_TOOL, ResponseCounts, Target};
 use crate::reconcile;
 
 /// Allows the load's calls, after evaluating one rule and charging one counter.
@@ -69,6 +72,39 @@ pub(crate) struct Gateway {
     answers: Arc<ResponseCounts>,
 }
 
+/// The totals in a report of `tollbook load`.
+#[derive(Deserialize)]
+pub(crate) struct LoadTotals {
+    #[serde(rename = "right")]
+    pub(crate) calls: u64,
+    per_second: f64,
+    p50_ms: f64,
+    p99_ms: f64,
+}
+
+impl LoadTotals {
+    pub(crate) fn per_second(&self) -> u64 {
+        whole(self.per_second)
+    }
+
+    pub(crate) fn p50_us(&self) -> u64 {
+        whole(self.p50_ms * 1e3)
+    }
+
+    pub(crate) fn p99_us(&self) -> u64 {
+        whole(self.p99_ms * 1e3)
+    }
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "rates and latencies are small and positive"
+)]
+const fn whole(figure: f64) -> u64 {
+    figure as u64
+}
+
 impl Upstream {
     pub(crate) fn start() -> Result<Self, HarnessError> {
         let mut child = Command::new(std::env::current_exe()?)
@@ -111,22 +147,12 @@ impl Drop for Upstream {
 
 impl Gateway {
     pub(crate) fn start(upstream: &Upstream) -> Result<Self, HarnessError> {
-        Self::start_in(TempDir::new()?, &executable()?, upstream)
+        Self::start_with(TempDir::new()?, upstream, &[])
     }
 
-    /// Starts the given binary, with its data directory inside `dir`.
-    pub(crate) fn start_in(
-        dir: TempDir,
-        executable: &Path,
-        upstream: &Upstream,
-    ) -> Result<Self, HarnessError> {
-        Self::start_with(dir, executable, upstream, &[])
-    }
-
-    /// Like `start_in`, with settings passed as environment variables.
+    /// Starts a node with its data directory inside `dir`, and `settings` as environment variables.
     pub(crate) fn start_with(
         dir: TempDir,
-        executable: &Path,
         upstream: &Upstream,
         settings: &[(&str, &str)],
     ) -> Result<Self, HarnessError> {
@@ -141,7 +167,7 @@ impl Gateway {
             "--admin",
             "127.0.0.1:0",
         ])?;
-        let mut child = measured(executable)
+        let mut child = measured(&executable()?)
             .args(["serve", "--dir", &at])
             .envs(settings.iter().copied())
             .stderr(Stdio::piped())
@@ -188,22 +214,50 @@ impl Gateway {
     /// Creates another grant with its own policy, and returns a target for it.
     pub(crate) fn target_under(&self, name: &str, policy: &str) -> Result<Target, HarnessError> {
         let (_, token) = grant(self.dir.path(), (name, name), policy)?;
-        Ok(self.target_with(&token))
+        Ok(self.target(&token, ALLOWED_TOOL))
     }
 
-    pub(crate) fn target(&self) -> Target {
-        self.target_with(&self.token)
+    fn target(&self, token: &str, tool: &str) -> Target {
+        Target::new(&self.endpoint, token, tool, Arc::clone(&self.answers))
     }
 
-    fn target_with(&self, token: &str) -> Target {
-        let rest = self
-            .endpoint
-            .strip_prefix("http://")
-            .unwrap_or(&self.endpoint);
-        let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let mut target = Target::new(address, &format!("/{path}"), Some(token));
-        target.answers = Some(Arc::clone(&self.answers));
-        target
+    /// Runs `tollbook load` with `flags` for `time`, and sends denied calls meanwhile. Fails if a
+    /// call of the load fails.
+    pub(crate) fn load(
+        &self,
+        flags: &[&str],
+        body_bytes: Option<usize>,
+        time: Duration,
+    ) -> Result<LoadTotals, HarnessError> {
+        let (mut token, mut arguments) = (NamedTempFile::new()?, NamedTempFile::new()?);
+        token.write_all(self.token.as_bytes())?;
+        arguments.write_all(drive::arguments(body_bytes).as_bytes())?;
+        let options = [
+            format!("--token-file={}", token.path().display()),
+            format!("--arguments=@{}", arguments.path().display()),
+            format!("--tool={ALLOWED_TOOL}"),
+            format!("--for={}ms", time.as_millis()),
+        ];
+        let mut words = vec!["load", "run", &self.endpoint, "--output=json"];
+        words.extend(options.iter().map(String::as_str));
+        words.extend(flags);
+        let denied = self.target(&self.token, DENIED_TOOL);
+        let report = drive::with_denials(&denied, || tollbook(&words))?;
+        let report: serde_json::Value = report.parse().map_err(HarnessError::of)?;
+        let totals = report.pointer("/endpoints/0/total");
+        let totals = totals.ok_or_else(|| HarnessError::of("the load report has no totals"))?;
+        let totals = LoadTotals::deserialize(totals).map_err(HarnessError::of)?;
+        // `tollbook load` makes one trial call before the run.
+        self.answers
+            .allowed
+            .fetch_add(totals.calls + 1, Ordering::Relaxed);
+        Ok(totals)
+    }
+
+    /// The p99 latency in microseconds of 1,000 calls per second on 16 connections.
+    pub(crate) fn steady_p99_us(&self, time: Duration) -> Result<u64, HarnessError> {
+        let totals = self.load(&["--rate=1000", "--connections=16"], None, time)?;
+        Ok(totals.p99_us())
     }
 
     pub(crate) fn pid(&self) -> u32 {

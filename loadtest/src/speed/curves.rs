@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use tollbook_bench::chart::{self, Bar, LABELS};
 
-use super::table::{Row, millis};
-use crate::drive::{self, LoadStats, Target};
+use super::table::{Row, median, millis};
 use crate::processes::{Gateway, HarnessError, Upstream};
 
 const CONNECTIONS: [usize; 6] = [1, 4, 16, 64, 256, 1024];
@@ -65,19 +64,21 @@ pub(super) fn run(seconds: u64, figures: Option<&Path>) -> Result<Vec<Row>, Harn
     let mut connections = Curve::new("connections.svg", "Calls a second, by connections");
     for count in CONNECTIONS {
         let label = format!("{count} connections");
-        connections.add(label, measure(&gateway.target(), count, time)?);
+        connections.add(label, measure(&gateway, count, None, time)?);
     }
     let mut sizes = Curve::new("bodies.svg", "Calls a second, by bytes of a call");
     for (bytes, name) in SIZES {
-        let target = gateway.target().with_body(bytes);
-        sizes.add(format!("calls of {name}"), measure(&target, USUAL, time)?);
+        sizes.add(
+            format!("calls of {name}"),
+            measure(&gateway, USUAL, Some(bytes), time)?,
+        );
     }
     let mut rules = Curve::new("rules.svg", "Calls a second, by rules for the called tool");
     for count in RULES {
         gateway.apply(&policy(count))?;
         rules.add(
             format!("{count} rules"),
-            measure(&gateway.target(), USUAL, time)?,
+            measure(&gateway, USUAL, None, time)?,
         );
     }
     gateway.stop_and_verify(&upstream)?;
@@ -95,22 +96,18 @@ pub(super) fn run(seconds: u64, figures: Option<&Path>) -> Result<Vec<Row>, Harn
 
 /// Returns calls per second and p50 latency in microseconds.
 fn measure(
-    target: &Target,
+    gateway: &Gateway,
     connections: usize,
+    body_bytes: Option<usize>,
     time: Duration,
 ) -> Result<(u64, u64), HarnessError> {
+    let connections = format!("--connections={connections}");
     let mut turns = Vec::new();
     for _ in 0..TURNS {
-        let figures: LoadStats =
-            drive::closed_loop(std::slice::from_ref(target), connections, time);
-        if figures.errors > 0 {
-            let why = format!("{} of {} calls failed", figures.errors, figures.calls);
-            return Err(HarnessError::new(why));
-        }
-        turns.push((figures.per_second(), figures.latency_us(0.5)));
+        let totals = gateway.load(&[&connections], body_bytes, time)?;
+        turns.push((totals.per_second(), totals.p50_us()));
     }
-    turns.sort_unstable();
-    Ok(turns.get(TURNS / 2).copied().unwrap_or_default())
+    Ok(median(turns))
 }
 
 /// A policy with `rules` rules, all of which are evaluated for each call. None denies it.

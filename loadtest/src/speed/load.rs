@@ -1,5 +1,6 @@
-//! An open-loop load generator. Latency is measured from the time a call was due, so that a stall
-//! counts against every call that it delays.
+//! Calls to a cluster. Unlike `tollbook load`, callers fail over to the next node and keep each
+//! call's result. Latency is measured from the time a call was due, so that a stall counts against
+//! every call that it delays.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};

@@ -11,14 +11,12 @@ use tempfile::TempDir;
 use super::machine;
 use super::table::{Row, median, millis, ratio};
 use crate::cluster::{http, nodes};
-use crate::drive;
-use crate::processes::{Gateway, HarnessError, Upstream, executable};
+use crate::processes::{Gateway, HarnessError, Upstream};
 
 const REGISTRATIONS: u32 = 100_000;
 const TURNS: u32 = 10;
 /// Ten times the rate that a node accepts by default.
 const REGISTER_EVERY: Duration = Duration::from_micros(500);
-const CALL_EVERY: Duration = Duration::from_millis(1);
 /// Time for the node to sign the records of the setup.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
@@ -32,7 +30,7 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
     ];
     let home = TempDir::new()?;
     let file = home.path().join("sign-in.json");
-    let gateway = Gateway::start_with(home, &executable()?, &upstream, &settings)?;
+    let gateway = Gateway::start_with(home, &upstream, &settings)?;
     let provider = json!({
         "issuer": provider()?, "client_id": "gate", "owner": "email", "networks": ["127.0.0.0/8"],
     });
@@ -67,15 +65,18 @@ fn growth(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
 }
 
 fn delay(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
-    let (count, target) = (REGISTRATIONS / TURNS, gateway.target());
-    let p99 = || drive::paced(&target, (16, CALL_EVERY), REGISTER_EVERY * count).latency_us(0.99);
+    let count = REGISTRATIONS / TURNS;
+    let p99 = || gateway.steady_p99_us(REGISTER_EVERY * count);
     let (mut quiet, mut beside) = (Vec::new(), Vec::new());
     for _ in 0..TURNS {
-        quiet.push(p99());
-        std::thread::scope(|scope| {
-            scope.spawn(|| beside.push(p99()));
-            register(sso, count, REGISTER_EVERY)
-        })?;
+        quiet.push(p99()?);
+        beside.push(std::thread::scope(|scope| {
+            let calls = scope.spawn(p99);
+            register(sso, count, REGISTER_EVERY)?;
+            calls
+                .join()
+                .map_err(|_| HarnessError::of("the callers failed"))?
+        })?);
     }
     let (quiet, beside) = (median(quiet), median(beside));
     Ok(Row::aimed(

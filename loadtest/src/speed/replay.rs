@@ -9,8 +9,7 @@ use tollbook_control::admin::api::ReplayReport;
 use super::load::since;
 use super::table::{Row, median, millis, ratio};
 use crate::cluster::nodes::scratch;
-use crate::drive;
-use crate::processes::{Gateway, HarnessError, POLICY, Upstream, executable};
+use crate::processes::{Gateway, HarnessError, POLICY, Upstream};
 
 const CALLS: u64 = 100_000;
 const TURNS: usize = 15;
@@ -18,32 +17,21 @@ const TURNS: usize = 15;
 const COMMAND_STARTS_IN: Duration = Duration::from_millis(100);
 /// Shorter than a replay, so that all calls of a turn overlap with one.
 const TURN: Duration = Duration::from_secs(1);
-/// 1,000 calls a second.
-const PACE: (usize, Duration) = (16, Duration::from_millis(1));
 
 pub(super) fn run() -> Result<[Row; 2], HarnessError> {
     println!("one node: keeps {CALLS} calls, and rehearses them under load");
     let (upstream, home) = (Upstream::start()?, TempDir::new()?);
     let draft = home.path().join("draft.json");
     scratch(&draft, &POLICY.replace("100", "10"))?;
-    let gateway = Gateway::start_with(
-        home,
-        &executable()?,
-        &upstream,
-        &[("TOLLBOOK_REHEARSAL_KEEP", "7d")],
-    )?;
+    let gateway = Gateway::start_with(home, &upstream, &[("TOLLBOOK_REHEARSAL_KEEP", "7d")])?;
     let mut kept = 0;
     while kept < CALLS {
-        let figures = drive::closed_loop(&[gateway.target()], 64, TURN);
-        if figures.errors > 0 {
-            return Err(HarnessError::of("calls failed"));
-        }
-        kept += figures.calls;
+        kept += gateway.load(&["--connections=64"], None, TURN)?.calls;
     }
-    let p99 = || drive::paced(&gateway.target(), PACE, TURN).latency_us(0.99);
+    let p99 = || gateway.steady_p99_us(TURN);
     let (mut times, mut ratios) = (Vec::new(), Vec::new());
     for _ in 0..TURNS {
-        let alone = p99();
+        let alone = p99()?;
         let (said, beside) = std::thread::scope(|scope| {
             let beside = scope.spawn(|| {
                 std::thread::sleep(COMMAND_STARTS_IN);
@@ -65,7 +53,7 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
             return Err(HarnessError::of("the draft did not deny every call"));
         }
         ratios.push(
-            beside.map_err(|_| HarnessError::of("the callers failed"))? * 1000 / alone.max(1),
+            beside.map_err(|_| HarnessError::of("the callers failed"))?? * 1000 / alone.max(1),
         );
     }
     gateway.stop_and_verify(&upstream)?;
