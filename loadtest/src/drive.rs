@@ -66,11 +66,8 @@ impl Target {
 /// The arguments of a call. With `body_bytes`, the note is padded so that the request's body has
 /// about that size.
 pub(crate) fn arguments(body_bytes: Option<usize>) -> String {
-    let with_note = |note: &str| {
-        format!(
-            r#"{{"charge_id":"ch_105","amount":50,"reason":"requested_by_customer","note":"{note}"}}"#
-        )
-    };
+    let others = r#""charge_id":"ch_105","amount":50,"reason":"requested_by_customer""#;
+    let with_note = |note: &str| format!(r#"{{{others},"note":"{note}"}}"#);
     let Some(bytes) = body_bytes else {
         return with_note(NOTE);
     };
