@@ -13,6 +13,8 @@ mod files;
 #[cfg(test)]
 mod imports;
 #[cfg(test)]
+mod limits;
+#[cfg(test)]
 mod names;
 #[cfg(test)]
 mod pages;

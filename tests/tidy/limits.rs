@@ -1,0 +1,179 @@
+//! Compares the numbers in the system limits page with the constants in the source.
+
+use crate::tree::{self, File};
+
+const PAGE: &str = "docs/reference/limits.md";
+
+/// For each row of the page: the start of its first cell, and the source of each of its numbers.
+///
+/// A source is a constant or a field's value. `word/NAME` looks only in files whose path contains
+/// the word, `2*NAME` is a multiple, `A=B` is two sources, and `-` marks a number that has no
+/// constant.
+const ROWS: &[(&str, &str)] = &[
+    ("Name", "-"),
+    ("User name", "state/NAME_BYTES"),
+    ("Grants", "state/GRANTS"),
+    ("Servers, policies", "state/SERVERS=state/POLICIES"),
+    ("A server's URL", "upstream/URL_BYTES_MAX state/HEADERS"),
+    (
+        "Stored credentials",
+        "state/CREDENTIALS vault/VALUE_BYTES_MAX CREDENTIALS_BYTES",
+    ),
+    ("Users with roles", "STAFF ROLE_SERVERS"),
+    ("Stored policy revisions", "FORMER_TEXTS FORMER_TEXTS_BYTES"),
+    ("Destinations", "limits/DESTINATIONS"),
+    ("Legal holds", "LEGAL_HOLDS HOLD_USERS"),
+    ("Changes pending", "state/CHANGES"),
+    ("Admin connections", "admin/CONNECTIONS admin/READERS"),
+    (
+        "JSON in a call",
+        "json/mod/depth json/nodes json/object_keys",
+    ),
+    ("In-flight calls", "OPEN_PER_GRANT limits/OPEN"),
+    ("Quota counters", "limits/COUNTERS"),
+    ("Task IDs", "limits/HANDLES"),
+    ("Calls waiting for input", "state/ROUNDS ROUND_KEEP_US"),
+    ("Day keys, one per grant", "SNAPSHOT_BYTES_LIMIT -"),
+    ("Day keys that are not sealed", "DAY_KEYS"),
+    ("Day keys in one erasure", "ERASED_KEYS SET_COMMANDS"),
+    ("Former names", "state/FORMER_NAMES"),
+    (
+        "Approval requests",
+        "vault/VALUE_BYTES_MAX WAITING_PER_GRANT state/REQUESTS REQUESTS_BYTES",
+    ),
+    (
+        "A filtered response",
+        "RESULT_NODES RESULT_DEPTH REDACTION_GROWTH_BYTES",
+    ),
+    ("Data labels per user", "OWNER_LABELS"),
+    (
+        "Rows of the console's",
+        "table/ROWS_MAX SPAN_ROWS 2*SPAN_ROWS",
+    ),
+    (
+        "Per server",
+        "state/TOOLS TOOL_BYTES TOOLS_BYTES FIRST_LIST_US",
+    ),
+    (
+        "Variants of one tool",
+        "limits/TOOL_VARIANTS limits/TOOL_VARIANTS UNUSED_TOOL_VARIANTS VARIANT_CALLERS",
+    ),
+    ("SSO users", "SSO_USERS"),
+    ("Sign-ins", "SIGN_INS SIGN_INS_PER_GRANT"),
+    ("SSO rules", "OAUTH_TEXT_BYTES"),
+    ("One user's groups", "GROUPS_BYTES TOKENS_BYTES"),
+    ("`state` plus", "-"),
+    ("Stored OAuth token sets", "TOKEN_ROWS TOKEN_ROWS_BYTES"),
+    (
+        "An issuer's response",
+        "fetch/ANSWER_BYTES_MAX fetch/ANSWER_WITHIN",
+    ),
+];
+
+/// Durations are compared in microseconds.
+const SECOND_US: u64 = 1_000_000;
+
+/// The numbers in a cell, each multiplied by its unit.
+fn numbers(cell: &str) -> Vec<u64> {
+    let words = cell
+        .split(' ')
+        .map(|word| word.trim_end_matches([',', ';', '.']));
+    let units = words.clone().skip(1).chain([""]);
+    let number = |(word, unit): (&str, &str)| {
+        let unit = match unit {
+            "KiB" => 1 << 10,
+            "MiB" => 1 << 20,
+            "GiB" => 1 << 30,
+            "seconds" => SECOND_US,
+            "days" => 86_400 * SECOND_US,
+            _ => 1,
+        };
+        Some(word.replace(',', "").parse::<u64>().ok()? * unit)
+    };
+    words.zip(units).filter_map(number).collect()
+}
+
+/// Evaluates a literal, a product, a shift or a duration in seconds.
+fn evaluate(expression: &str) -> Option<u64> {
+    if let Some(seconds) = expression.strip_prefix("Duration::from_secs(") {
+        return Some(evaluate(seconds.strip_suffix(')')?)? * SECOND_US);
+    }
+    if let Some((left, right)) = expression.split_once(" << ") {
+        return Some(evaluate(left)? << evaluate(right)?);
+    }
+    let factors = expression.split(" * ");
+    factors
+        .map(|factor| factor.replace('_', "").parse::<u64>().ok())
+        .product()
+}
+
+/// Every value that the files give to a source in [`ROWS`].
+fn values(files: &[File], source: &str) -> Vec<u64> {
+    let (factor, source) = source.split_once('*').unwrap_or(("1", source));
+    let (place, name) = source.rsplit_once('/').unwrap_or(("", source));
+    let (constant, field) = (format!("const {name}: "), format!("{name}: "));
+    let value = |line: &str| {
+        let expression = match line.split_once(&constant) {
+            Some((_, rest)) => rest.split_once(" = ")?.1.strip_suffix(';')?,
+            None => line.trim().strip_prefix(&field)?.strip_suffix(',')?,
+        };
+        Some(evaluate(factor)? * evaluate(expression)?)
+    };
+    let files = files.iter().filter(|(path, _)| path.contains(place));
+    let code = files.filter_map(|(_, text)| text.split("#[cfg(test)]\nmod tests {").next());
+    code.flat_map(str::lines).filter_map(value).collect()
+}
+
+fn differences(page: &str, rows: &[(&str, &str)], files: &[File]) -> Vec<String> {
+    let mut findings = Vec::new();
+    let cells = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
+    for (label, cell) in cells {
+        let row = rows.iter().find(|(start, _)| label.starts_with(start));
+        let sources: Vec<_> = row.map_or("", |row| row.1).split_whitespace().collect();
+        let numbers = numbers(cell);
+        if numbers.len() != sources.len() {
+            findings.push(format!(
+                "{label}: `ROWS` needs one source for each of {numbers:?}"
+            ));
+            continue;
+        }
+        for (number, sources) in numbers.into_iter().zip(sources) {
+            for source in sources.split('=').filter(|source| *source != "-") {
+                let found = values(files, source);
+                if found != [number] {
+                    findings.push(format!(
+                        "{label}: the page has {number}, `{source}` is {found:?}"
+                    ));
+                }
+            }
+        }
+    }
+    let gone = rows
+        .iter()
+        .filter(|(start, _)| !page.contains(&format!("\n| {start}")));
+    findings.extend(gone.map(|(start, _)| format!("{start}: the page has no such row")));
+    findings
+}
+
+#[test]
+fn the_limits_page_agrees_with_the_constants() {
+    let files = tree::texts(|path| {
+        path.ends_with(".rs") && path.contains("/src/") && !path.contains("tests")
+    });
+    tree::none(&differences(&tree::read(PAGE), ROWS, &files));
+}
+
+#[test]
+fn a_wrong_or_unlisted_limit_is_found() {
+    let files = [(
+        "a/src/b.rs".to_owned(),
+        "const BYTES: usize = 2 << 10;".to_owned(),
+    )];
+    let count = |page| differences(page, &[("Size", "BYTES")], &files).len();
+    assert_eq!(count("\n| Size | 2 KiB |"), 0);
+    assert_eq!(count("\n| Size | 4 KiB |"), 1);
+    assert_eq!(count("\n| Size | 2 KiB |\n| Depth | 8 |"), 1);
+    assert_eq!(count(""), 1);
+}
