@@ -24,7 +24,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
-	suite interop all-benchmarks
+	suite interop all-benchmarks cluster-faults
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -200,9 +200,12 @@ sim: setup #suite Simulated clusters under faults, of SEEDS (0..600)
 planted: setup #suite Bugs planted one at a time, and the seeds that find each
 	$(CARGO) run --locked --release -p tollbook-sim --features planted -- --planted
 
-chaos: setup #suite Three real nodes under the faults of SEED (1), for CHAOS_SECONDS (60)
+# The first part of `chaos`, which `.ci/run` runs alone.
+cluster-faults: setup
 	$(ALL_PROGRAMS)
 	$(PROGRAMS)/loadtest chaos --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
+
+chaos: cluster-faults #suite Three real nodes under the faults of SEED (1), for CHAOS_SECONDS (60)
 	$(PROGRAMS)/loadtest credentials --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test cli_cluster ::chaos -- --nocapture --test-threads 1
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test gateway aggregate:: -- --nocapture
