@@ -38,6 +38,8 @@ NAMES = {
     r"policy rehearse": "policy replay",
     r"renew-authority": "rotate-ca",
     r"--verdict": "--decision",
+    r"--owner": "--user",
+    r"--gate\b": "--gateway",
     r"\[(programs|people|deadlines|rehearsal)\]": "[stdio], [sso], [timeouts] or [replay]",
     r"TOLLBOOK_(PROGRAMS|PEOPLE|DEADLINES|REHEARSAL)_": "the variable of the new section",
 }

@@ -77,14 +77,14 @@ const changeButtons = ({ name, owner }) => [
     about: line("The next call uses the new value. The old one cannot be restored."),
     label: "Replace value",
     fields: valueField(),
-    words: () => ["credential", "set", name, "--from=-", owner && `--owner=${owner}`],
+    words: () => ["credential", "set", name, "--from=-", owner && `--user=${owner}`],
     run: ({ value }) => store(name, owner, value),
   })),
   dialogButton("Remove", "danger", () => ({
     title: `Remove ${name}?`,
     about: line("Calls to servers that need it will fail. This cannot be undone."),
     label: "Remove credential",
-    words: () => ["credential", "remove", name, owner && `--owner=${owner}`],
+    words: () => ["credential", "remove", name, owner && `--user=${owner}`],
     run: () =>
       api(routeOf(name, owner), { method: "DELETE" }).then(({ used_by }) =>
         used_by

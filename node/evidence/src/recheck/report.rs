@@ -111,8 +111,8 @@ impl UncheckedReason {
                 "the policy reads their arguments; export with `--payloads`, and pass `--identity`"
             }
             Self::OutsidePeriod => {
-                "the export has payloads, but not theirs, as for calls outside `--from` and \
-                 `--to`; export a longer period to check them"
+                "the export has payloads, but not theirs, as for calls outside `--since` and \
+                 `--until`; export a longer period to check them"
             }
             Self::Erased => "the key for their arguments was erased",
             Self::Expired => "their arguments were deleted after the retention period",

@@ -26,10 +26,10 @@ Verify a Tollbook audit log offline.
 
 Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--strict] [--json]
                        [--jobs N] [--from INDEX] [--to INDEX] [--seen LOG:INDEX:FRAME]
-       tollbook-verify report DIR [--grant G] [--user U] [--from T] [--to T] [--format F]
+       tollbook-verify report DIR [--grant G] [--user U] [--since T] [--until T] [--format F]
                        [--trust FILE] [--known CHECKPOINT]
-       tollbook-verify export DIR OUT [--grant G] [--user U] [--from T] [--to T] [--trust FILE]
-                       [--known CHECKPOINT]
+       tollbook-verify export DIR OUT [--grant G] [--user U] [--since T] [--until T]
+                       [--trust FILE] [--known CHECKPOINT]
        tollbook-verify prove DIR --call ID | --index N
        tollbook-verify consistency DIR [CHECKPOINT]
        tollbook-verify check-proof FILE --trust FILE [--known CHECKPOINT]
@@ -61,8 +61,8 @@ export: create the directory OUT with the log, the report and instructions to ve
 Otherwise it has the whole log, and the period applies to the report.
   --grant G     only this grant, by name or ID
   --user U      only the grants of this user, by ID or by a present or former name
-  --from T      start of the period: a duration such as 30d, a date, or 2026-04-01T12:00:00+02:00
-  --to T        end of the period, in the same forms; a date includes the whole day
+  --since T     start of the period: a duration such as 30d, a date, or 2026-04-01T12:00:00+02:00
+  --until T     end of the period, in the same forms; a date includes the whole day
   --format F    text, csv, json or html; default: text
 
 prove: print an inclusion proof for one record: the intent of a call, or the record at an index.
@@ -494,10 +494,10 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
         match arg {
             Short('h') | Long("help") => return Ok(Task::Help),
             Long("format") if is_report => once(&mut format, args.value()?.string()?)?,
-            Long("from") => once(&mut from, args.value()?.string()?)?,
+            Long("since" | "from") => once(&mut from, args.value()?.string()?)?,
             Long("grant") => once(&mut grant, args.value()?.string()?)?,
             Long("known") => once(&mut options.known, args.value()?)?,
-            Long("to") => once(&mut to, args.value()?.string()?)?,
+            Long("until" | "to") => once(&mut to, args.value()?.string()?)?,
             Long("trust") => once(&mut options.trust, args.value()?)?,
             Long("user") => once(&mut user, args.value()?.string()?)?,
             Value(value) if dir.is_none() => once(&mut dir, value)?,
