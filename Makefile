@@ -59,7 +59,7 @@ packages: setup ## Fill dist/: Debian package, tarball, OCI image, verifiers, SB
 	bash deploy/packages/build
 
 verifier: setup ## For an auditor's laptop: `tollbook-verify` as one static file, and `verify.html`
-	mkdir -p $(CARGO_TARGET_DIR) && bash node/control/console/verify.sh > $(CARGO_TARGET_DIR)/verify.html
+	mkdir -p $(CARGO_TARGET_DIR) && bash node/admin/console/verify.sh > $(CARGO_TARGET_DIR)/verify.html
 	host=$$(rustc -vV | sed -n 's/^host: //p') && \
 	RUSTFLAGS=-Ctarget-feature=+crt-static $(CARGO) build --locked --profile verifier \
 		-p tollbook-audit --bin tollbook-verify --target "$$host" && \

@@ -326,7 +326,7 @@ pub(crate) fn serve_upstream() -> Result<(), HarnessError> {
         .build()?;
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let sample = tollbook::sample::Sample::start(listener, &TaskTracker::new())?;
+        let sample = tollbook_load::sample::Sample::start(listener, &TaskTracker::new())?;
         println!("{}", sample.address());
         for tool in std::io::stdin().lines() {
             println!("{}", sample.calls(&tool?));

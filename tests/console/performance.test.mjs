@@ -79,7 +79,7 @@ test(`pages with ${RECORDS} records, ${GRANTS} grants and ${SERVERS} servers`, a
   const first = entries
     .filter(({ name }) => name.includes("/console/"))
     .reduce((sum, { decodedBodySize }) => sum + (decodedBodySize ?? 0), 0);
-  const folder = `${process.env.TREE}/node/control/console`;
+  const folder = `${process.env.TREE}/node/admin/console`;
   const whole = readdirSync(folder, { recursive: true }).reduce(
     (sum, name) => sum + statSync(`${folder}/${name}`).size,
     0,

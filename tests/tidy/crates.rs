@@ -5,83 +5,44 @@ use std::process::Command;
 
 use crate::tree::{self, File};
 
-/// The shipped crates and their allowed dependencies. Each crate boundary hides something on
-/// purpose, so a new edge is a design change.
-const EDGES: [(&str, &[&str]); 14] = [
+/// The shipped crates and their allowed dependencies, without the prefix `tollbook-`. Each crate
+/// boundary hides something on purpose, so a new edge is a design change.
+const EDGES: [(&str, &str); 20] = [
+    (
+        "admin",
+        "api audit authoring base clients control evidence export gate identity \
+         policy raft state upstream",
+    ),
+    ("api", "authoring base control policy state"),
+    ("audit", ""),
+    ("authoring", "policy"),
+    ("base", "audit"),
+    ("clients", "policy"),
+    (
+        "control",
+        "audit base evidence export gate policy raft state storage upstream",
+    ),
+    (
+        "daemon",
+        "admin audit base control export gate identity raft state storage \
+         upstream",
+    ),
+    ("evidence", "audit mcp policy state"),
+    ("export", "audit base state upstream"),
+    ("gate", "audit base export mcp policy raft state upstream"),
+    ("identity", "base control gate raft state upstream"),
+    ("load", "base gate mcp upstream"),
+    ("mcp", "policy"),
+    ("policy", ""),
+    ("raft", "audit state storage"),
+    ("state", "audit"),
+    ("storage", "audit"),
     (
         "tollbook",
-        &[
-            "tollbook-audit",
-            "tollbook-authoring",
-            "tollbook-clients",
-            "tollbook-control",
-            "tollbook-evidence",
-            "tollbook-export",
-            "tollbook-gate",
-            "tollbook-mcp",
-            "tollbook-policy",
-            "tollbook-raft",
-            "tollbook-state",
-            "tollbook-storage",
-            "tollbook-upstream",
-        ],
+        "api audit authoring base clients control daemon evidence export gate \
+         identity load mcp policy raft state storage upstream",
     ),
-    (
-        "tollbook-control",
-        &[
-            "tollbook-audit",
-            "tollbook-authoring",
-            "tollbook-clients",
-            "tollbook-evidence",
-            "tollbook-export",
-            "tollbook-gate",
-            "tollbook-policy",
-            "tollbook-raft",
-            "tollbook-state",
-            "tollbook-storage",
-            "tollbook-upstream",
-        ],
-    ),
-    (
-        "tollbook-gate",
-        &[
-            "tollbook-audit",
-            "tollbook-export",
-            "tollbook-mcp",
-            "tollbook-policy",
-            "tollbook-raft",
-            "tollbook-state",
-            "tollbook-upstream",
-        ],
-    ),
-    (
-        "tollbook-upstream",
-        &["tollbook-audit", "tollbook-mcp", "tollbook-state"],
-    ),
-    (
-        "tollbook-export",
-        &["tollbook-audit", "tollbook-state", "tollbook-upstream"],
-    ),
-    ("tollbook-audit", &[]),
-    ("tollbook-authoring", &["tollbook-policy"]),
-    ("tollbook-clients", &["tollbook-policy"]),
-    (
-        "tollbook-evidence",
-        &[
-            "tollbook-audit",
-            "tollbook-mcp",
-            "tollbook-policy",
-            "tollbook-state",
-        ],
-    ),
-    ("tollbook-mcp", &["tollbook-policy"]),
-    ("tollbook-policy", &[]),
-    (
-        "tollbook-raft",
-        &["tollbook-audit", "tollbook-state", "tollbook-storage"],
-    ),
-    ("tollbook-state", &["tollbook-audit"]),
-    ("tollbook-storage", &["tollbook-audit"]),
+    ("upstream", "audit base mcp state"),
 ];
 
 /// Crates that may use anything and that nothing uses.
@@ -98,21 +59,27 @@ const LEAVES: [&str; 8] = [
 
 /// Heavy libraries, and the crates that ship and may use each directly.
 const HEAVY: [(&str, &[&str]); 12] = [
-    ("axum", &["tollbook-control"]),
+    (
+        "axum",
+        &["tollbook-admin", "tollbook-daemon", "tollbook-identity"],
+    ),
     ("clap", &["tollbook"]),
     ("ed25519-dalek", &["tollbook-audit"]),
     (
         "hyper",
         &[
             "tollbook",
-            "tollbook-control",
+            "tollbook-admin",
+            "tollbook-daemon",
             "tollbook-gate",
+            "tollbook-identity",
+            "tollbook-load",
             "tollbook-upstream",
         ],
     ),
-    ("jsonwebtoken", &["tollbook-control"]),
+    ("jsonwebtoken", &["tollbook-identity"]),
     ("landlock", &["tollbook-upstream"]),
-    ("oauth2", &["tollbook-control"]),
+    ("oauth2", &["tollbook-identity"]),
     ("openraft", &["tollbook-raft"]),
     ("quinn", &["tollbook-raft"]),
     ("regex-automata", &["tollbook-policy"]),
@@ -140,7 +107,7 @@ fn forbidden(manifests: &[File]) -> Vec<String> {
         if LEAVES.contains(&name) {
             continue;
         }
-        let Some((_, allowed)) = EDGES.iter().find(|(ours, _)| *ours == name) else {
+        let Some((_, allowed)) = EDGES.iter().find(|(ours, _)| *ours == short(name)) else {
             findings.push(format!(
                 "{path}:1: `{name}` is not in the tables of tests/tidy/crates.rs; say there whom \
                  it may use"
@@ -149,7 +116,7 @@ fn forbidden(manifests: &[File]) -> Vec<String> {
         };
         for (line, used) in dependencies(text) {
             let is_ours = used == "tollbook" || used.starts_with("tollbook-");
-            if is_ours && !allowed.contains(&used) {
+            if is_ours && !allowed.split(' ').any(|one| one == short(used)) {
                 findings.push(format!(
                     "{path}:{line}: `{name}` must not know `{used}`; dependencies point one way, \
                      as the table EDGES in tests/tidy/crates.rs has them"
@@ -165,6 +132,10 @@ fn forbidden(manifests: &[File]) -> Vec<String> {
         }
     }
     findings
+}
+
+fn short(name: &str) -> &str {
+    name.trim_start_matches("tollbook-")
 }
 
 /// The package name in a manifest, or `None` for a virtual workspace manifest.

@@ -1,17 +1,20 @@
 //! Checks source files: length, whitespace, reminders, orphaned files, import order and crate docs.
 
+use std::collections::BTreeMap;
+
 use crate::tree::{self, File};
 
 /// The maximum number of lines in a Rust file. The first matching path prefix applies.
-const LINES_MAX: [(&str, usize); 6] = [
+const LINES_MAX: [(&str, usize); 5] = [
     // The overview of the request pipeline, which should stay short for new readers.
     ("node/gate/src/request.rs", 130),
-    ("node/cli/", 600),
-    ("node/control/", 600),
-    ("node/gate/", 600),
-    ("node/upstream/", 600),
+    ("node/evidence/", 800),
+    ("node/policy/", 800),
+    ("node/", 600),
     ("", 800),
 ];
+/// The maximum number of lines in the `src` of a crate.
+const CRATE_LINES_MAX: usize = 25_000;
 const COLUMNS_MAX: usize = 100;
 /// The crate names that make an import one of ours.
 const OURS: [&str; 5] = ["crate", "self", "super", "tollbook", "common"];
@@ -37,6 +40,19 @@ fn long(files: &[File]) -> Vec<String> {
 #[test]
 fn files_are_short() {
     tree::none(&long(&tree::sources()));
+}
+
+#[test]
+fn crates_are_small() {
+    let sources = tree::sources();
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    for (path, text) in &sources {
+        if let Some((folder, _)) = path.split_once("/src/") {
+            *sizes.entry(folder).or_default() += text.lines().count();
+        }
+    }
+    sizes.retain(|_, lines| *lines > CRATE_LINES_MAX);
+    assert!(sizes.is_empty(), "split these crates: {sizes:?}");
 }
 
 #[test]

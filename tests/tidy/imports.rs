@@ -17,7 +17,6 @@ type Imports = BTreeMap<String, BTreeMap<String, String>>;
 /// Folders that still have a cycle. The list may only get shorter.
 const TANGLED: &[&str] = &[
     "node/cli/src/commands",
-    "node/cli/src/load",
     "node/control/src/config",
     "node/control/src/vault",
     "node/gate/src/forward",

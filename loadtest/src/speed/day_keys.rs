@@ -9,7 +9,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use tollbook_control::dir::Dir;
-use tollbook_control::offline::local_store::{OfflineCluster, storage};
+use tollbook_daemon::offline::local_store::{OfflineCluster, storage};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantId, GrantPut, SealedDayKey, ServerId, TokenHash};
 

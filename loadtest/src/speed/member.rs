@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use tollbook_control::dir::Dir;
-use tollbook_control::node::{Node, ServingNode, StartOptions};
+use tollbook_daemon::node::{Node, ServingNode, StartOptions};
 use tollbook_state::command::{
     CallId, Charge, Command, DayKey, Decision, Element, GrantId, Intent, Micros, Outcome, Status,
     Window,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use tollbook_control::admin::api::ReplayReport;
+use tollbook_api::ReplayReport;
 
 use super::load::since;
 use super::table::{Row, median, millis, ratio};

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use tollbook::load::chart::{self, Colour, Curve, HorizontalAxis};
+use tollbook_load::chart::{self, Colour, Curve, HorizontalAxis};
 
 use super::gateways::Gateways;
 use super::load::{CallEnding, Load, Sample, count, since};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use http::Method;
 
 use tollbook::client::{AdminClient, NodeLocation};
-use tollbook_control::admin::api::{Grant, GrantMade, GrantNew};
+use tollbook_api::{Grant, GrantMade, GrantNew};
 
 use super::gateways::Gateways;
 use super::load::{Load, number, since};

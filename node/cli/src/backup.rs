@@ -14,15 +14,15 @@ use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
 
+use tollbook_api::BackupParts;
 use tollbook_audit::dir::{
     PruneError, TileWriter, prune, segments, sync_parents, sync_tree_and_files,
 };
 use tollbook_audit::frame::{FrameHeader, HASH_BYTES, HEADER_BYTES};
 use tollbook_audit::layout;
 use tollbook_audit::note::{Checkpoint, Note};
-use tollbook_control::admin::api::BackupParts;
 use tollbook_control::dir::{DirError, write_atomically};
-use tollbook_control::offline::backup::{
+use tollbook_daemon::offline::backup::{
     Backup, BackupError, STATE, StateFile, check, io_error, read_state, segment_path,
 };
 use tollbook_state::State;

@@ -3,8 +3,8 @@
 use serde_json::value::RawValue;
 
 use tollbook_audit::Micros;
-use tollbook_control::names::escape_line;
-use tollbook_control::times::time;
+use tollbook_base::text::escape_line;
+use tollbook_base::times::time;
 use tollbook_evidence::calls::{CallRow, STORED, why_unavailable};
 
 /// A line for each fact that the row has. `help` says why a stored payload was not read.

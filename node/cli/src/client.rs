@@ -19,13 +19,13 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 use url::Url;
 
-use tollbook_control::admin::api::{PENDING_HEADER, PendingChange, Problem};
+pub use self::location::NodeLocation;
+pub(crate) use self::saved_login::SavedLogins;
+use tollbook_api::{PENDING_HEADER, PendingChange, Problem};
 use tollbook_control::dir::{DirError, read_token};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_upstream::tls::{TlsFileError, explain_handshake};
 
-pub use self::location::NodeLocation;
-pub(crate) use self::saved_login::SavedLogins;
 use self::tls::NodeTrust;
 
 mod lines;

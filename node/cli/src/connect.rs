@@ -25,25 +25,25 @@ use tokio_util::codec::{AnyDelimiterCodec, AnyDelimiterCodecError, FramedRead};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+mod headers;
+mod messages;
+pub(crate) mod sign_in;
+
+use tollbook_base::clock::Clock;
 use tollbook_mcp::headers::mirrored;
 use tollbook_mcp::inspect::{ResponseClass, ServerMessage, inspect};
 use tollbook_mcp::methods::{LISTEN, TOOLS_LIST, mirrored_param};
 use tollbook_mcp::{Id, reply, sse};
-use tollbook_upstream::clock::Clock;
+use tollbook_upstream::header_params::HeaderParams;
 use tollbook_upstream::headers::{
     JSON, LAST_EVENT_ID, PROTOCOL_VERSION, SESSION_ID, challenge_parameter,
 };
 use tollbook_upstream::stdio::one_line;
-use tollbook_upstream::text_files;
-use tollbook_upstream::{NotSent, Pool, PoolLimits, ReplyBody, ResponseReadError, Target, trust};
-
-mod headers;
-mod messages;
-pub(crate) mod params;
-pub(crate) mod sign_in;
+use tollbook_upstream::{
+    NotSent, Pool, PoolLimits, ReplyBody, ResponseReadError, Target, text_files, trust,
+};
 
 use self::messages::{VERSION_AT, addressed, is_events, is_modern, retry_of};
-use self::params::HeaderParams;
 use self::sign_in::{GatewayAccess, SignInClient, SignInError};
 
 /// The size limit of one message, in either direction.

@@ -14,8 +14,8 @@ use tempfile::TempDir;
 
 use tollbook_audit::dir::{Records, VerifyOptions, verify};
 use tollbook_audit::report::Report;
-use tollbook_control::node::StartOptions;
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
+use tollbook_daemon::node::StartOptions;
 
 use self::agent::{Agent, AgentError};
 use self::script::{ACTS, DemoScenario};

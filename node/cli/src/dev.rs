@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
+use tollbook_base::signals::StopSignal;
 use tollbook_control::dir::{read_secret, write_atomically};
-use tollbook_control::node::StartOptions;
+use tollbook_daemon::node::StartOptions;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_gate::tool_poll::survey;
 use tollbook_state::command::TwoPersonMode;
 
 use crate::dev_gateway::{DevGateway, DevGatewayError, DevGrant, DevPorts};
 use crate::sample_workload::SampleWorkload;
-use crate::serve::StopSignal;
 
 /// The policy of the development grant, and its name.
 const POLICY: &str = include_str!("../../../deploy/policies/refund-over-100-unsafe.json");

@@ -9,17 +9,17 @@ use tokio::net::TcpListener;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+pub use tollbook_gate::decide::policies::policy_put;
+
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_control::node::{NodeError, ServingNode, StartOptions};
-pub use tollbook_gate::decide::policies::policy_put;
+use tollbook_daemon::node::{NodeError, ServingNode, StartOptions};
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_load::sample::Sample;
 use tollbook_state::command::{
     Command, GrantId, GrantPut, Micros, ServerId, ServerPut, TwoPersonMode, Upstream,
 };
 use tollbook_state::{CommandResult, State};
-
-use crate::sample::Sample;
 
 /// The actor that the audit log records for this module's changes.
 const ACTOR: &str = "trial";

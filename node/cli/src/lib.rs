@@ -10,8 +10,5 @@ mod connect;
 pub mod demo;
 pub mod dev;
 pub mod dev_gateway;
-pub mod load;
-pub mod sample;
 mod sample_workload;
 pub mod serve;
-mod text;

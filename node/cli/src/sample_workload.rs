@@ -9,11 +9,11 @@ use tokio::net::TcpListener;
 use tokio_util::task::TaskTracker;
 
 use tollbook_gate::tool_poll::survey;
+use tollbook_load::sample::Sample;
 use tollbook_state::command::{OnChange, ServerId, ToolCommand};
 
 use crate::demo::agent::Agent;
 use crate::dev_gateway::{DevGateway, DevGatewayError};
-use crate::sample::Sample;
 
 const TEAMS: [(&str, &str); 4] = [
     ("support", "payments"),
@@ -30,7 +30,7 @@ const FAILING: &str = "issues";
 const CHANGED: (&str, &str) = ("chat", "update_message");
 
 /// The policy of each server. It names all of that server's tools.
-const POLICIES: &str = include_str!("dev_scene.json");
+const POLICIES: &str = include_str!("sample_workload.json");
 
 /// The sample servers, and one agent for each user.
 #[derive(Debug)]

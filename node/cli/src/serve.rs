@@ -1,6 +1,7 @@
 //! `tollbook serve`: runs a node until a signal stops it.
 
 pub(crate) mod log;
+mod log_filter;
 mod repeats;
 mod systemd;
 
@@ -16,11 +17,12 @@ use rustix::process::{
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::Level;
 
+use tollbook_base::clock::Clock;
+use tollbook_base::signals::StopSignal;
 use tollbook_control::cluster::bootstrap::{self, BootstrapError};
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_control::node::{NodeError, ServingNode, StartOptions};
 use tollbook_control::reload::Reloader;
-use tollbook_upstream::clock::Clock;
+use tollbook_daemon::node::{NodeError, ServingNode, StartOptions};
 
 use self::log::{ProcessLog, say};
 
@@ -146,48 +148,6 @@ pub(crate) async fn wait_in_maintenance() -> Result<(), ServeError> {
     );
     stop.wait().await;
     Ok(())
-}
-
-/// Listens for SIGTERM and SIGINT, and optionally for SIGHUP when the terminal closes.
-#[derive(Debug)]
-pub struct StopSignal {
-    terminate: Signal,
-    interrupt: Signal,
-    hangup: Option<Signal>,
-}
-
-impl StopSignal {
-    /// Installs the handlers, so that these signals request a graceful stop.
-    pub fn new() -> std::io::Result<Self> {
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            hangup: None,
-        })
-    }
-
-    /// Like [`Self::new`], but SIGHUP also requests a stop.
-    pub fn in_terminal() -> std::io::Result<Self> {
-        Ok(Self {
-            hangup: Some(signal(SignalKind::hangup())?),
-            ..Self::new()?
-        })
-    }
-
-    /// Waits for the next signal.
-    pub async fn wait(&mut self) {
-        let hangup = async {
-            match &mut self.hangup {
-                Some(hangup) => hangup.recv().await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-            _ = hangup => {}
-        }
-    }
 }
 
 /// SIGHUP, and two signals that would otherwise end the process.

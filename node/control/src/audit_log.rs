@@ -1,11 +1,11 @@
 //! The handle to this node's audit log that the checkpoint and pruning tasks share.
 
-pub(crate) mod checkpoint;
-pub(crate) mod payload_expiry;
-pub(crate) mod pruning;
-pub(crate) mod retention;
-pub(crate) mod summaries;
-pub(crate) mod user_import;
+pub mod checkpoint;
+pub mod payload_expiry;
+pub mod pruning;
+pub mod retention;
+pub mod summaries;
+pub mod user_import;
 
 use std::sync::Arc;
 
@@ -20,21 +20,21 @@ use tollbook_raft::Cluster;
 use crate::identity::Identity;
 
 /// `action` of the `access` record that has the digest of a backup's state.
-pub(crate) const STATE_ACTION: &str = "backup_state";
+pub const STATE_ACTION: &str = "backup_state";
 
 /// The `query` of that record. `hash` must have been fed all of the state's bytes.
-pub(crate) fn state_query(hash: Sha256) -> String {
+pub fn state_query(hash: Sha256) -> String {
     format!("sha256={}", hex(&hash.finalize()))
 }
 
 /// The handle to this node's audit log, shared by its background tasks and the admin API.
 #[derive(Debug)]
-pub(crate) struct AuditLog {
-    pub(crate) cluster: Arc<Cluster>,
-    pub(crate) identity: Arc<Identity>,
-    pub(crate) gateway: Arc<Gateway>,
+pub struct AuditLog {
+    pub cluster: Arc<Cluster>,
+    pub identity: Arc<Identity>,
+    pub gateway: Arc<Gateway>,
     /// The number of records that the newest stored checkpoint covers.
-    pub(crate) signed: watch::Sender<u64>,
+    pub signed: watch::Sender<u64>,
     /// Cancelled when the node stops signing checkpoints.
-    pub(crate) ended: CancellationToken,
+    pub ended: CancellationToken,
 }

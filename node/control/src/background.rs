@@ -19,7 +19,7 @@ pub(crate) fn give_way(index: u64) {
 
 /// Runs `work` on a new low-priority thread. A pool thread could not regain its priority
 /// afterwards.
-pub(crate) async fn run<T: Send + 'static>(
+pub async fn run<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use http::Uri;
 
+use tollbook_base::clock::Clock;
 use tollbook_gate::inbound::AllowedNames;
 use tollbook_gate::ingress::{IngressSettings, Tls, TlsError};
 use tollbook_gate::sender::parse_network;
-use tollbook_upstream::clock::Clock;
 use tollbook_upstream::tls::{PrivateCa, TlsFileError};
 
 use crate::config::Config;
@@ -28,9 +28,9 @@ pub enum CertificateFault {
 #[derive(Clone, Debug)]
 pub struct Certificates {
     /// The certificate that is presented to clients.
-    pub(crate) own: Option<Tls>,
-    pub(crate) upstream_ca: Option<PrivateCa>,
-    pub(crate) provider_ca: Option<PrivateCa>,
+    pub own: Option<Tls>,
+    pub upstream_ca: Option<PrivateCa>,
+    pub provider_ca: Option<PrivateCa>,
 }
 
 impl Certificates {
@@ -61,7 +61,7 @@ impl Certificates {
     /// Builds the host names, URL and TLS settings of a node that listens on `data`. A certificate
     /// that clients would reject does not stop the node, which may be needed for its cluster's
     /// quorum.
-    pub(crate) fn door(&self, config: &Config, data: SocketAddr, clock: Clock) -> IngressSettings {
+    pub fn door(&self, config: &Config, data: SocketAddr, clock: Clock) -> IngressSettings {
         let own = self.own.as_ref();
         if let Some(Err(error)) = own.map(|tls| tls.check_acceptable(clock.wall())) {
             tracing::error!("{error}");
@@ -86,7 +86,7 @@ fn own_url(data: SocketAddr, certificate: Option<&Tls>) -> String {
 
 /// The allowed hosts: loopback names, the listeners' addresses, the public URLs, the names in the
 /// certificate, and `http.allowed_hosts`.
-pub(crate) fn names(config: &Config, data: SocketAddr, certificate: Option<Tls>) -> AllowedNames {
+pub fn names(config: &Config, data: SocketAddr, certificate: Option<Tls>) -> AllowedNames {
     let Config { http, sso, .. } = config;
     let mut hosts = ["localhost", "127.0.0.1", "::1"]
         .map(str::to_owned)

@@ -20,11 +20,7 @@ pub fn check_dates(identity: &ClientIdentity, now: Micros) -> Result<(), TlsFile
 
 /// Why the credential `stored:NAME` is not a valid client certificate at this time. A missing
 /// credential is checked when it is set, and a sealed node is reported elsewhere.
-pub(crate) fn stored_fault(
-    gateway: &Gateway,
-    reference: &str,
-    time: Micros,
-) -> Option<SecretError> {
+pub fn stored_fault(gateway: &Gateway, reference: &str, time: Micros) -> Option<SecretError> {
     let reference = Reference::parse(reference).ok()?;
     match gateway.servers.client_identity(&reference) {
         Ok(identity) => {

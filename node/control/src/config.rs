@@ -33,7 +33,7 @@ pub use monitoring::MonitoringSettings;
 pub use replay::ReplaySettings;
 pub use sso::SsoSettings;
 pub use text_formats::{is_log_origin, is_name};
-pub use tollbook_gate::units::{read_duration, read_size, write_duration, write_size};
+pub use tollbook_base::units::{read_duration, read_size, write_duration, write_size};
 pub use tollbook_upstream::stdio::{StdioMode, StdioSettings};
 
 /// A node's settings, from its files, the environment and the defaults.

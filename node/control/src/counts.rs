@@ -2,7 +2,7 @@
 //! that all live views share. The statistics file is a cache, and is rebuilt if it is missing.
 
 mod fields;
-pub(crate) mod table;
+pub mod table;
 
 use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
@@ -36,15 +36,15 @@ const RECENT_MAX: usize = 10;
 
 /// All call statistics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Counts {
+pub struct Counts {
     /// Index of the next record to read.
-    pub(crate) next: u64,
-    pub(crate) table: CountTable,
+    pub next: u64,
+    pub table: CountTable,
     /// How many calls have ended, and the newest of them.
-    pub(crate) calls: u64,
-    pub(crate) recent: VecDeque<CountedCall>,
+    pub calls: u64,
+    pub recent: VecDeque<CountedCall>,
     /// The time of each grant's last call, by grant ID.
-    pub(crate) last_used: HashMap<String, u64>,
+    pub last_used: HashMap<String, u64>,
     /// Calls without an outcome, each with the index of its intent.
     open: HashMap<String, (CountKey, u64)>,
     origin: String,
@@ -120,7 +120,7 @@ impl Counts {
 }
 
 /// Counts until the node stops.
-pub(crate) async fn keep_up(audit_log: Arc<AuditLog>, counts: Arc<Mutex<Counts>>) {
+pub async fn keep_up(audit_log: Arc<AuditLog>, counts: Arc<Mutex<Counts>>) {
     let runtime = tokio::runtime::Handle::current();
     let counted = background::run("counts", move || {
         let mut counter = AuditLogCounter {

@@ -9,21 +9,21 @@ use tollbook_state::Micros;
 
 /// The health of each destination and of the archive.
 #[derive(Debug, Default)]
-pub(crate) struct Deliveries {
+pub struct Deliveries {
     by_name: Mutex<BTreeMap<String, DeliveryHealth>>,
     is_archive_failing: AtomicBool,
 }
 
 /// The state of one destination that this node sends to.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct DeliveryHealth {
+pub struct DeliveryHealth {
     /// Why the last attempt failed.
     pub(crate) error: Option<String>,
     pub(crate) succeeded: Option<Micros>,
 }
 
 impl Deliveries {
-    pub(crate) fn all(&self) -> BTreeMap<String, DeliveryHealth> {
+    pub fn all(&self) -> BTreeMap<String, DeliveryHealth> {
         self.by_name.lock().clone()
     }
 
@@ -34,13 +34,13 @@ impl Deliveries {
             .collect()
     }
 
-    pub(crate) fn start(&self, name: &str) {
+    pub fn start(&self, name: &str) {
         self.by_name
             .lock()
             .insert(name.to_owned(), DeliveryHealth::default());
     }
 
-    pub(crate) fn stop(&self, name: &str) {
+    pub fn stop(&self, name: &str) {
         self.by_name.lock().remove(name);
     }
 
@@ -54,7 +54,7 @@ impl Deliveries {
     }
 
     /// Forgets the last error, because what failed no longer has to be sent.
-    pub(crate) fn clear(&self, destination: &str) {
+    pub fn clear(&self, destination: &str) {
         if let Some(health) = self.by_name.lock().get_mut(destination) {
             health.error = None;
         }

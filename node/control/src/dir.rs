@@ -19,9 +19,9 @@ use zeroize::Zeroizing;
 use tollbook_audit::dir::{sync_parents, sync_tree};
 use tollbook_audit::note::{Checkpoint, LogKey, Note};
 use tollbook_audit::{hex, layout, unhex};
+use tollbook_base::clock::Clock;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::TokenHash;
-use tollbook_upstream::clock::Clock;
 use tollbook_upstream::text_files;
 
 use crate::config::Config;
@@ -177,7 +177,7 @@ impl Dir {
     }
 
     /// Summaries that speed up searches for calls. They can be deleted at any time.
-    pub(crate) fn call_summaries(&self) -> PathBuf {
+    pub fn call_summaries(&self) -> PathBuf {
         self.root.join("cache/calls")
     }
 

@@ -18,7 +18,7 @@ use tollbook_gate::ingress::IngressSettings;
 use tollbook_raft::NodeId;
 
 pub use self::files::{check_bootstrap, check_config, check_directory};
-pub(crate) use self::servers::unreachable;
+pub use self::servers::unreachable;
 use crate::cluster::status::{NodeReport, NodeStatusProbe};
 use crate::reload::Reloader;
 
@@ -66,10 +66,7 @@ impl Diagnosis {
 }
 
 /// The checks that need only what the nodes report: cheap enough for every `status`.
-pub(crate) fn quick(
-    probe: &NodeStatusProbe,
-    reports: &BTreeMap<NodeId, NodeReport>,
-) -> Vec<Diagnosis> {
+pub fn quick(probe: &NodeStatusProbe, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<Diagnosis> {
     let mut found = cluster::check(probe, reports);
     let now = probe.identity.clock.wall();
     found.extend(
@@ -96,7 +93,7 @@ fn check_url(door: &IngressSettings) -> Option<Diagnosis> {
 }
 
 /// All checks, on a running node.
-pub(crate) async fn thorough(probe: &NodeStatusProbe, reloader: &Arc<Reloader>) -> Vec<Diagnosis> {
+pub async fn thorough(probe: &NodeStatusProbe, reloader: &Arc<Reloader>) -> Vec<Diagnosis> {
     let reports = probe.ask_all().await;
     let mut found = quick(probe, &reports);
     found.extend(probe.gateway.replica.read(users::check));

@@ -5,10 +5,10 @@
 //! call ever waits for these tasks.
 
 mod exports;
-pub(crate) mod metrics;
-pub(crate) mod peers;
+pub mod metrics;
+pub mod peers;
 mod sender;
-pub(crate) mod traces;
+pub mod traces;
 mod webhooks;
 mod witnesses;
 
@@ -20,12 +20,12 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use tollbook_state::Destination;
 
-pub(crate) use self::sender::Senders;
+pub use self::sender::Senders;
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Starts and stops the tasks as destinations and leadership change, until the node stops.
-pub(crate) async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
+pub async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
     let (audit_log, deliveries) = (&senders.audit_log, &senders.audit_log.identity.deliveries);
     let mut running: BTreeMap<String, (u64, AbortOnDropHandle<()>)> = BTreeMap::new();
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {

@@ -1,7 +1,7 @@
 //! Decrypts captured payloads, on a running node or from a backup's state.
 
-pub(crate) mod day_key_encryption;
-pub(crate) mod setup;
+pub mod day_key_encryption;
+pub mod setup;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -114,12 +114,12 @@ impl fmt::Debug for KeySource {
 
 impl Decryptor {
     /// With the keys of a running node.
-    pub(crate) fn live(vault: Arc<Vault>) -> Self {
+    pub fn live(vault: Arc<Vault>) -> Self {
         Self(KeySource::Node(vault, Mutex::default()))
     }
 
     /// With the day keys in a backup's state.
-    pub(crate) fn offline(state: &State, secrets: Vec<PayloadSecret>) -> Self {
+    pub fn offline(state: &State, secrets: Vec<PayloadSecret>) -> Self {
         Self(KeySource::Backup(secrets, Box::new(state.clone())))
     }
 

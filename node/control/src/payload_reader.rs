@@ -71,7 +71,7 @@ impl DecryptingReader {
     /// On a running node: asks peers for payloads that are missing or damaged here, and has their
     /// files repaired. The reader must then be used only where blocking is allowed.
     #[must_use]
-    pub(crate) fn with_peers(mut self, payloads: Payloads, runtime: Handle) -> Self {
+    pub fn with_peers(mut self, payloads: Payloads, runtime: Handle) -> Self {
         self.peers = Some(PeerPayloads {
             payloads,
             runtime,

@@ -34,7 +34,7 @@ impl io::Write for RecentLog {
 }
 
 /// The lines, oldest first.
-pub(crate) fn recent() -> String {
+pub fn recent() -> String {
     RECENT
         .lock()
         .iter()

@@ -80,8 +80,8 @@ pub struct SettingInUse {
 /// Applies configuration changes and renewed certificates to a running node.
 #[derive(Debug)]
 pub struct Reloader {
-    pub(crate) identity: Arc<Identity>,
-    pub(crate) gateway: Arc<Gateway>,
+    pub identity: Arc<Identity>,
+    pub gateway: Arc<Gateway>,
     data: SocketAddr,
     /// The certificates in use. Locked for a whole reload, so that two reloads do not interleave.
     certificates: Mutex<Certificates>,
@@ -90,7 +90,7 @@ pub struct Reloader {
 
 impl ReloadError {
     /// The stable code.
-    pub(crate) fn code(&self) -> &'static str {
+    pub fn code(&self) -> &'static str {
         match self {
             Self::Files(error) => error.code(),
             Self::Certificate(_) => "TB-NODE-TLS",
@@ -122,7 +122,7 @@ impl SettingsInUse {
 }
 
 impl Reloader {
-    pub(crate) fn new(
+    pub fn new(
         identity: Arc<Identity>,
         gateway: Arc<Gateway>,
         certificates: Certificates,
@@ -143,7 +143,7 @@ impl Reloader {
     }
 
     /// The settings in use, and how the files differ from them. Blocks.
-    pub(crate) fn settings(&self) -> SettingsInUse {
+    pub fn settings(&self) -> SettingsInUse {
         let active = self.identity.active.lock().clone();
         match self.identity.dir.config() {
             Ok(on_disk) => SettingsInUse::of(&active, &on_disk),
@@ -237,7 +237,7 @@ impl Reloader {
     }
 
     /// Reads the certificate again whenever its files change, until the node stops.
-    pub(crate) async fn watch_certificate(self: Arc<Self>) {
+    pub async fn watch_certificate(self: Arc<Self>) {
         if self.gateway.door.tls().is_none() {
             return;
         }

@@ -2,10 +2,10 @@
 //! arguments, and evaluates the call again with the gateway's code. No value leaves this module.
 //! Rate limits depend on all calls in order, so one node runs the whole replay.
 
-pub(crate) mod arguments;
+pub mod arguments;
 mod files;
-pub(crate) mod report;
-pub(crate) mod shadow;
+pub mod report;
+pub mod shadow;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -42,22 +42,18 @@ const PEER_WITHIN: Duration = Duration::from_secs(3);
 const TURN_RECORDS: usize = 1024;
 
 /// One policy replay. It runs on a thread that may block.
-pub(crate) struct ReplayJob {
-    pub(crate) audit_log: Arc<AuditLog>,
-    pub(crate) kept: Arc<LegacyArgumentStore>,
-    pub(crate) decryptor: Decryptor,
-    pub(crate) runtime: Handle,
+#[expect(missing_debug_implementations, reason = "it holds keys")]
+pub struct ReplayJob {
+    pub audit_log: Arc<AuditLog>,
+    pub kept: Arc<LegacyArgumentStore>,
+    pub decryptor: Decryptor,
+    pub runtime: Handle,
     /// Cancelled when the result is no longer needed.
-    pub(crate) abandoned: CancellationToken,
+    pub abandoned: CancellationToken,
 }
 
 impl ReplayJob {
-    pub(crate) fn run(
-        &self,
-        name: &str,
-        draft: &Policy,
-        since: Micros,
-    ) -> io::Result<ReplayReport> {
+    pub fn run(&self, name: &str, draft: &Policy, since: Micros) -> io::Result<ReplayReport> {
         let (replica, identity) = (&self.audit_log.gateway.replica, &self.audit_log.identity);
         let mut replayer = Replayer::new(draft, replica.clone());
         let (size, end) = (

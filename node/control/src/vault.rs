@@ -30,11 +30,12 @@ mod proof;
 mod rotate;
 mod signing;
 
-pub(crate) use self::keys::by;
-pub(crate) use self::payloads::{VaultSecrets, read_secret};
-pub(crate) use self::proof::{ASK, hook};
-pub(crate) use self::rotate::{RotateError, key_put, new_id, reencrypt_after_rotation, rotate};
-pub(crate) use self::signing::VaultSigningKeys;
+pub use self::keys::by;
+pub use self::payloads::{VaultSecrets, read_secret};
+pub use self::plugin::SealPluginError;
+pub use self::proof::{ASK, hook};
+pub use self::rotate::{RotateError, key_put, new_id, reencrypt_after_rotation, rotate};
+pub use self::signing::VaultSigningKeys;
 
 /// The minimum interval between checks of the stored keys and credentials.
 const VAULT_CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -45,7 +46,7 @@ const KEY_RETRY_PAUSE: Duration = Duration::from_secs(10);
 const REMEMBERED: usize = 8;
 
 /// Decrypts and encrypts credentials. Its plaintext data keys exist only in this process.
-pub(crate) struct Vault {
+pub struct Vault {
     replica: Replica,
     keys: SealKeys,
     /// Unwrapped data keys, each with its wrapped form.
@@ -62,7 +63,8 @@ impl std::fmt::Debug for Vault {
 }
 
 /// Whether this node can decrypt the stored credentials.
-pub(crate) enum VaultAccess {
+#[derive(Debug)]
+pub enum VaultAccess {
     /// This node lacks the key-encryption key.
     Closed,
     /// There is no data key yet.
@@ -74,7 +76,7 @@ pub(crate) enum VaultAccess {
 impl Vault {
     /// Uses the key-encryption keys that the configuration names, or else those in the data
     /// directory.
-    pub(crate) fn new(replica: Replica, dir: Dir, seal: &SealConfig) -> Self {
+    pub fn new(replica: Replica, dir: Dir, seal: &SealConfig) -> Self {
         Self {
             replica,
             keys: SealKeys::new(dir, seal),
@@ -85,12 +87,12 @@ impl Vault {
     }
 
     /// The state that holds the encrypted values.
-    pub(crate) const fn replica(&self) -> &Replica {
+    pub const fn replica(&self) -> &Replica {
         &self.replica
     }
 
     /// Whether this node can unwrap all data keys.
-    pub(crate) fn standing(&self) -> VaultAccess {
+    pub fn standing(&self) -> VaultAccess {
         let Some(row) = self.replica.read(|state| state.vault().cloned()) else {
             return VaultAccess::Empty;
         };
@@ -215,7 +217,7 @@ impl Vault {
     }
 
     /// The credential that a grant's calls are sent with; `None` if there is no such credential.
-    pub(crate) fn value(
+    pub fn value(
         &self,
         grant: &GrantId,
         reference: &Reference,
@@ -225,7 +227,7 @@ impl Vault {
     }
 
     /// Decrypts the credential that `find` selects. Errors name it by `reference`.
-    pub(crate) fn open(
+    pub fn open(
         &self,
         reference: &Reference,
         find: impl FnOnce(&State) -> Option<&Credential>,
@@ -251,7 +253,7 @@ impl Vault {
     }
 
     /// A credential's current ID and version.
-    pub(crate) fn version(&self, name: &str, owner: Option<&str>) -> Option<CredentialVersion> {
+    pub fn version(&self, name: &str, owner: Option<&str>) -> Option<CredentialVersion> {
         self.replica.read(|state| {
             state.credential(owner, name).map(|old| CredentialVersion {
                 id: old.id,
@@ -261,7 +263,7 @@ impl Vault {
     }
 
     /// Encrypts a value as the successor of the version `after`, or as a new credential.
-    pub(crate) fn seal(
+    pub fn seal(
         &self,
         actor: &str,
         name: &str,
@@ -308,7 +310,7 @@ fn find<'s>(state: &'s State, grant: &GrantId, reference: &Reference) -> Option<
 
 /// Tracks whether this node can decrypt all credentials, and marks it as not ready if it cannot.
 /// Runs until the node stops.
-pub(crate) async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
+pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
     let mut changes = gateway.replica.changes();
     let mut was_closed = false;
     loop {

@@ -8,7 +8,7 @@ use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use rustls::ClientConfig;
 
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
 use tollbook_upstream::http_time::retry_after;
 use tollbook_upstream::tls::{PrivateCa, explain_handshake};
 use tollbook_upstream::{ConnectFailure, NotSent, Outgoing, Pool, Target, with_causes};

@@ -10,10 +10,10 @@ use http::{HeaderMap, Method};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
+use tollbook_base::clock::Moment;
 use tollbook_mcp::methods::LISTEN;
 use tollbook_mcp::{Era, Message, MessageHead, ToolCall, Wire, is_traceparent};
 use tollbook_state::command::{CallId, Decision, Element, Handle};
-use tollbook_upstream::clock::Moment;
 
 use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, RequesterInfo};

@@ -18,20 +18,20 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 
+pub(crate) use self::list_changed::opens_notices;
+pub(crate) use self::listen::open;
+pub(crate) use self::listing::list;
+pub(crate) use self::send::get_credentials;
+use tollbook_base::clock::Moment;
 use tollbook_export::traces::TracedUpstream;
 use tollbook_mcp::methods::LISTEN;
 use tollbook_mcp::{Message, sse};
 use tollbook_state::command::Status;
 use tollbook_upstream::ReplyBody;
-use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::AcceptedFormats;
 
 use self::classify::{ClassifiedResponse, as_event, classify_buffered, classify_ending, form};
 use self::exchange::{Exchange, ReceivedResponse, ReplyHead};
-pub(crate) use self::list_changed::opens_notices;
-pub(crate) use self::listen::open;
-pub(crate) use self::listing::list;
-pub(crate) use self::send::get_credentials;
 use self::stream::{BufferedStream, Ending};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{JSON, Reply, ResponseSender};

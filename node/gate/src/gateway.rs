@@ -10,10 +10,10 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio_util::task::TaskTracker;
 
+use tollbook_base::clock::Clock;
 use tollbook_export::metrics::{Scrape, table};
 use tollbook_export::traces::TraceQueue;
 use tollbook_raft::{Members, Replica};
-use tollbook_upstream::clock::Clock;
 use tollbook_upstream::routes::Servers;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};

@@ -8,11 +8,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use tollbook_base::clock::Timestamper;
 use tollbook_raft::{Members, Replica};
-use tollbook_state::MemberRole;
-use tollbook_state::Server;
 use tollbook_state::command::ServerId;
-use tollbook_upstream::clock::Timestamper;
+use tollbook_state::{MemberRole, Server};
 
 use crate::answer::refusal::Refusal;
 

@@ -15,13 +15,15 @@ use hyper::body::Incoming;
 use ipnet::IpNet;
 use uuid::Uuid;
 
+mod body;
+
+use tollbook_base::clock::Moment;
 use tollbook_mcp::versions::names_modern_era;
 use tollbook_mcp::{Era, HeaderFault};
 use tollbook_state::command::{ServerId, UsedProof};
 use tollbook_upstream::assertion::ASSERTION;
+use tollbook_upstream::headers::PROTOCOL_VERSION;
 use tollbook_upstream::jws::sha256_hex;
-
-mod body;
 
 use self::body::RequestBody;
 use crate::answer::receipt::ReceiptDraft;
@@ -30,8 +32,6 @@ use crate::answer::reply::Reply;
 use crate::limits::{Deadlines, Limits};
 use crate::sender::{ClientCertificate, RequestSender, SenderFault, VerifiedProof, client_address};
 use crate::tls::Tls;
-use tollbook_upstream::clock::Moment;
-use tollbook_upstream::headers::PROTOCOL_VERSION;
 
 pub(crate) const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
 

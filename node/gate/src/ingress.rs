@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
 
 use self::warnings::WarningThrottle;
 use crate::inbound::AllowedNames;

@@ -38,6 +38,5 @@ mod tls;
 pub mod token;
 pub mod tool_poll;
 mod trace;
-pub mod units;
 
 pub use self::answer::receipt::{RECEIPT_TYPE, ReceiptClaims};

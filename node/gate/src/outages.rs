@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use tollbook_base::clock::Moment;
 use tollbook_state::State;
 use tollbook_state::command::ServerId;
-use tollbook_upstream::clock::Moment;
 
 use crate::grants::Grant;
 

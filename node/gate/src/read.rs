@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use http::header::{HeaderValue, USER_AGENT};
 use http::{HeaderMap, HeaderName, Method};
 
+use tollbook_base::clock::Moment;
 use tollbook_mcp::methods::{LISTEN, TASKS_GET, TOOLS_LIST};
 use tollbook_mcp::{
     Era, HeaderFault, Headers, Id, Message, MessageHead, Reader, Version, Wire, check_method,
 };
 use tollbook_policy::{MethodDecision, method_without_policy};
-use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::{self, LAST_EVENT_ID, PROTOCOL_VERSION};
 
 use crate::answer::refusal::{Refusal, RequesterInfo};

@@ -14,12 +14,12 @@ use http::{HeaderMap, HeaderValue};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use tollbook_base::clock::Moment;
 use tollbook_mcp::list::{self, ListReply};
 use tollbook_mcp::methods::TOOLS_LIST;
 use tollbook_mcp::{Era, Id, Message, Version, Wire};
 use tollbook_state::State;
 use tollbook_state::command::{ServerId, TOOL_CONTROL};
-use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::PROTOCOL_VERSION;
 
 use crate::answer::refusal::Refusal;

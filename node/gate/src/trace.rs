@@ -1,9 +1,9 @@
 //! Describes a call for its trace, if traces are on.
 
+use tollbook_base::clock::Moment;
 use tollbook_export::traces::{TracedCall, TracedUpstream};
 use tollbook_mcp::Version;
 use tollbook_state::command::Micros;
-use tollbook_upstream::clock::Moment;
 
 use crate::answer::refusal::Refusal;
 use crate::call::Call;

@@ -16,10 +16,11 @@ use tokio_rustls::client::TlsStream;
 use url::Host;
 use zeroize::Zeroizing;
 
+use tollbook_base::clock::{Clock, Moment};
+
 use super::send_guard::{GuardedSocket, SendGuard};
 use super::target::Origin;
 use super::{ConnectFailure, ProxyCredentials, within};
-use crate::clock::{Clock, Moment};
 use crate::tls::PrivateCa;
 
 /// The most addresses of one host name that are tried.
@@ -39,13 +40,13 @@ pub struct ConnectRules {
 }
 
 /// A plain or TLS connection to a server.
-pub(super) enum UpstreamSocket {
+pub(crate) enum UpstreamSocket {
     Plain(GuardedSocket),
     Tls(Box<TlsStream<GuardedSocket>>),
 }
 
 /// Connects by `deadline`.
-pub(super) async fn connect(
+pub(crate) async fn connect(
     origin: &Origin,
     config: &Arc<ClientConfig>,
     ways: &ConnectRules,
@@ -91,7 +92,7 @@ pub(super) async fn connect(
 }
 
 /// Distinguishes a timeout from other failures. Only the caller knows which deadline passed.
-pub(super) enum Late<E> {
+pub(crate) enum Late<E> {
     No(E),
     Yes,
 }

@@ -13,8 +13,8 @@
 
 pub mod assertion;
 pub mod broker;
-pub mod clock;
 mod connect;
+pub mod header_params;
 pub mod headers;
 pub mod http_time;
 pub mod jws;
@@ -44,8 +44,9 @@ pub use pool::{Outgoing, Pool, PoolLimits, ReplyBody, SentRequest};
 pub use target::{Target, TargetError};
 pub use tls::{ServerTrust, trust};
 
+use tollbook_base::clock::{Clock, Moment};
+
 use self::secret::SecretError;
-use crate::clock::{Clock, Moment};
 pub use crate::stdio::StdioFailure;
 
 /// Why a request was not sent. Whatever the variant, no byte of it was.

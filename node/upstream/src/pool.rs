@@ -33,14 +33,16 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::filter::BodyFilter;
-use self::origin::{Idle, OriginPool, reap};
 pub(crate) use self::reply::Messages;
 pub use self::reply::ReplyBody;
+
+use tollbook_base::clock::{Clock, Moment};
+
+use self::origin::{Idle, OriginPool, reap};
 use super::connect::{ConnectRules, Late, UpstreamSocket, connect};
 use super::send_guard::{SendGuard, Shut};
 use super::target::{Origin, Target};
 use super::{ConnectFailure, NotSent, ResponseReadError, within};
-use crate::clock::{Clock, Moment};
 
 /// The most connections to try for one request. Only the first may be a reused one.
 const CONNECTIONS_TRIED_MAX: u32 = 3;
@@ -123,7 +125,7 @@ struct Connection {
 
 /// A connection in use. Returning it is [`Lease::finish`]; dropping it closes it.
 #[derive(Debug)]
-pub(super) struct Lease {
+pub(crate) struct Lease {
     lane: Arc<OriginPool>,
     connection: Connection,
     permit: OwnedSemaphorePermit,
@@ -355,7 +357,7 @@ impl PoolShared {
 
 impl Lease {
     /// Returns the connection to the pool, after the response was read to its end.
-    pub(super) fn finish(self, server_limit: Option<Duration>) {
+    pub(crate) fn finish(self, server_limit: Option<Duration>) {
         let Self {
             lane,
             connection,

@@ -8,10 +8,10 @@ use http::Response;
 use http::header::AUTHORIZATION;
 use parking_lot::Mutex;
 
+use tollbook_base::clock::Moment;
 use tollbook_state::command::{GrantId, ServerId, Transport, Upstream};
 
 use crate::broker::Broker;
-use crate::clock::Moment;
 use crate::headers::{add_fixed, passable};
 use crate::mask::SecretMask;
 use crate::secret::{
@@ -20,9 +20,8 @@ use crate::secret::{
 };
 use crate::stdio::{
     self, Backend, Children, Events, Handled, ProcessOwner, ServerRequestFilter, StdioError,
-    StdioServer, UpstreamResources,
+    StdioFailure, StdioMode, StdioServer, StdioSettings, UpstreamResources,
 };
-use crate::stdio::{StdioFailure, StdioMode, StdioSettings};
 use crate::tls::{ClientIdentity, PrivateCa, TlsFileFault};
 use crate::{
     ConnectFailure, NotSent, Outgoing, Pool, ReplyBody, ResponseReadError, SentRequest, Target,

@@ -17,9 +17,9 @@ use http::header::{HeaderName, HeaderValue};
 use parking_lot::{Mutex, MutexGuard};
 use zeroize::Zeroizing;
 
+use tollbook_base::clock::{Clock, Moment};
 use tollbook_state::command::GrantId;
 
-use crate::clock::{Clock, Moment};
 use crate::reserved::is_ours;
 use crate::{ConnectFailure, ProxyCredentials};
 

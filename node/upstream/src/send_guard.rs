@@ -12,11 +12,11 @@ use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::clock::{Clock, Moment};
+use tollbook_base::clock::{Clock, Moment};
 
 /// The send state of one connection, shared by its socket and its current request.
 #[derive(Debug)]
-pub(super) struct SendGuard {
+pub(crate) struct SendGuard {
     clock: Clock,
     state: Mutex<GuardState>,
 }
@@ -43,7 +43,7 @@ enum GuardState {
 }
 
 impl SendGuard {
-    pub(super) fn new(clock: Clock) -> Arc<Self> {
+    pub(crate) fn new(clock: Clock) -> Arc<Self> {
         Arc::new(Self {
             clock,
             state: Mutex::new(GuardState::Open),
@@ -51,7 +51,7 @@ impl SendGuard {
     }
 
     /// Treats the next byte as a request's first, which may be written only before `admit`.
-    pub(super) fn arm(&self, admit: Moment) {
+    pub(crate) fn arm(&self, admit: Moment) {
         let mut state = self.lock();
         assert!(matches!(*state, GuardState::Open), "one request at a time");
         *state = GuardState::Armed {
@@ -61,7 +61,7 @@ impl SendGuard {
     }
 
     /// Resets the guard after a complete response. A guard in `Refused` stays there.
-    pub(super) fn disarm(&self) {
+    pub(crate) fn disarm(&self) {
         let mut state = self.lock();
         if matches!(*state, GuardState::Begun) {
             *state = GuardState::Open;
@@ -69,7 +69,7 @@ impl SendGuard {
     }
 
     /// Ready when the first byte was sent, or when none will be.
-    pub(super) fn poll_decided(&self, cx: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_decided(&self, cx: &Context<'_>) -> Poll<()> {
         match &mut *self.lock() {
             GuardState::Armed { watcher, .. } | GuardState::Writing { watcher, .. } => {
                 *watcher = Some(cx.waker().clone());
@@ -81,7 +81,7 @@ impl SendGuard {
 
     /// Blocks further writes unless the first byte was sent. Waits only for a write in progress.
     /// [`Shut::Unsent`] is certain and permanent.
-    pub(super) fn poll_shut(&self, cx: &Context<'_>) -> Poll<Shut> {
+    pub(crate) fn poll_shut(&self, cx: &Context<'_>) -> Poll<Shut> {
         let mut state = self.lock();
         match &mut *state {
             GuardState::Open | GuardState::Armed { .. } | GuardState::Refused => {
@@ -146,7 +146,7 @@ impl SendGuard {
 
 /// The result of shutting a guard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shut {
+pub(crate) enum Shut {
     /// The first byte was sent.
     Sent,
     /// No byte was sent, and none will be.
@@ -161,7 +161,7 @@ fn wake(watcher: &mut Option<Waker>) {
 
 /// A socket whose writes go through a `SendGuard`.
 #[derive(Debug)]
-pub(super) struct GuardedSocket {
+pub(crate) struct GuardedSocket {
     socket: TcpStream,
     gateway: Arc<SendGuard>,
     /// Unread data is allowed before the first request, because TLS servers send session tickets.
@@ -169,7 +169,7 @@ pub(super) struct GuardedSocket {
 }
 
 impl GuardedSocket {
-    pub(super) fn new(socket: TcpStream, gateway: Arc<SendGuard>, tls: bool) -> Self {
+    pub(crate) fn new(socket: TcpStream, gateway: Arc<SendGuard>, tls: bool) -> Self {
         Self {
             socket,
             gateway,

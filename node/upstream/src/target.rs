@@ -38,24 +38,24 @@ pub struct Target {
 
 /// The key by which connections are pooled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Origin {
-    pub(super) host: Host<String>,
-    pub(super) port: u16,
-    pub(super) tls: bool,
+pub(crate) struct Origin {
+    pub(crate) host: Host<String>,
+    pub(crate) port: u16,
+    pub(crate) tls: bool,
     /// The networks that the address must be in, or empty for any. Servers with different networks
     /// share no connection.
-    pub(super) networks: Vec<IpNet>,
+    pub(crate) networks: Vec<IpNet>,
     /// If set, the address must instead be either public or in `networks`.
-    pub(super) public: bool,
+    pub(crate) public: bool,
     /// The only CAs that are trusted for this origin. `None` uses those of the pool.
-    pub(super) ca: Option<PrivateCa>,
+    pub(crate) ca: Option<PrivateCa>,
     /// The client certificate to present.
-    pub(super) identity: Option<ClientIdentity>,
+    pub(crate) identity: Option<ClientIdentity>,
 }
 
 impl Origin {
     /// Whether the URL names a loopback host, without resolving it.
-    pub(super) fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         match &self.host {
             Host::Domain(name) => name == "localhost",
             Host::Ipv4(address) => address.is_loopback(),
@@ -335,11 +335,11 @@ impl Target {
         self.sent.as_ref().unwrap_or(&self.path)
     }
 
-    pub(super) fn origin(&self) -> &Origin {
+    pub(crate) fn origin(&self) -> &Origin {
         &self.origin
     }
 
-    pub(super) fn host_header(&self) -> &HeaderValue {
+    pub(crate) fn host_header(&self) -> &HeaderValue {
         &self.host_header
     }
 }

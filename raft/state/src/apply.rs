@@ -3,21 +3,20 @@
 use alloc::vec::Vec;
 use core::convert::identity;
 
-use crate::State;
+use tollbook_audit::Record;
+use tollbook_audit::record::ClockRecord;
+
 use crate::apply_helpers::ApproverRuling;
-use crate::audit_log::{BatchProposer, Entry, EntryMeta};
-use crate::codec;
+use crate::audit::describe;
+use crate::audit::entry::{BatchProposer, Entry, EntryMeta};
 use crate::command::{
     APPROVAL_TERMS, AdminCommand, Batch, Command, GARBAGE_COLLECTION, IntentField, IntentParts,
     Micros, OutcomeField, OutcomeParts,
 };
-use crate::describe;
 use crate::effects::{ApprovalFailure, CommandResult, Effects, Receipts, Rejection, Write};
-use crate::limits;
 use crate::planted::{self, Bug};
 use crate::rows::{AppliedEntry, Membership, Row};
-use tollbook_audit::Record;
-use tollbook_audit::record::ClockRecord;
+use crate::{State, codec, limits};
 
 /// The content of a Raft entry.
 #[derive(Clone, Copy, Debug)]

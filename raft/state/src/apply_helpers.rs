@@ -1,11 +1,11 @@
 //! Shared helpers for commands that are applied in several steps.
 
 use crate::State;
-use crate::audit_log::Entry;
-use crate::describe::BeforeAndAfter;
+use crate::audit::describe::BeforeAndAfter;
+use crate::audit::entry::Entry;
+use crate::cluster::genesis::too_large;
 use crate::effects::CommandResult;
-use crate::genesis::too_large;
-use crate::grants::AdminChange;
+use crate::grants::lifecycle::AdminChange;
 
 /// A command's result. `Err` means that the command changed nothing.
 pub(crate) type CommandStepResult = Result<CommandResult, CommandResult>;

@@ -6,14 +6,13 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use crate::State;
-use crate::audit_log::Entry;
+use crate::audit::entry::Entry;
+use crate::audit::evidence::day_of;
+use crate::audit::text;
 use crate::command::{GrantId, Micros, PAYLOADS};
-use crate::evidence::day_of;
-use crate::grants::AdminChange;
-use crate::limits;
+use crate::grants::lifecycle::AdminChange;
 use crate::rows::{DayKeySweep, Grant, Row, SenderRow};
-use crate::text;
+use crate::{State, limits};
 
 impl Grant {
     /// When the grant was revoked, or else when it expires.
@@ -168,7 +167,7 @@ mod tests {
     use alloc::string::String;
     use alloc::vec::Vec;
 
-    use crate::audit_log::{Entry, EntryMeta};
+    use crate::audit::entry::{Entry, EntryMeta};
     use crate::command::{
         GARBAGE_COLLECTION, GrantId, GrantPut, Micros, ServerId, TokenHash, Upstream,
     };

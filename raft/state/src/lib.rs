@@ -10,71 +10,51 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
-mod admit;
-mod annotations;
 mod apply;
 mod apply_helpers;
-mod audit_log;
-mod baseline;
+mod approvals;
+mod audit;
+mod calls;
+mod cluster;
 pub mod codec;
 pub mod command;
-mod console;
-mod day_keys;
-mod dedup;
-mod describe;
-mod destinations;
+mod dispatch;
 mod effects;
-mod evidence;
 mod gc;
-mod genesis;
 mod grants;
-mod handles;
-mod input_rounds;
-mod joins;
 pub mod limits;
 mod load;
-mod members;
-mod nodes;
-mod oauth;
-mod outcome;
-mod parts;
-mod payloads;
 pub mod planted;
 mod policies;
-mod quota;
-mod retention;
 mod rows;
-mod senders;
 mod servers;
-mod shadows;
-mod text;
 mod times;
-mod tools;
 mod users;
-mod vault;
 pub mod windows;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 
-use tollbook_audit::Head;
-
+pub use self::audit::day_keys::{DISK_ROWS, DiskDayKey, StoredDayKey};
+pub use self::audit::destinations::Destination;
+pub use self::audit::entry::EntryMeta;
+pub use self::audit::payloads::PayloadFile;
+pub use self::dispatch::console::{TOKEN_ACTOR, link_actor};
+pub use self::dispatch::oauth::GATEWAY_ACTOR;
+pub use self::grants::parts::{default_prefix, is_prefix};
+pub use self::policies::shadows::ShadowPolicy;
+pub use self::servers::credentials::{SHARED, sealed_by};
+pub use self::servers::inventory::ToolState;
+pub use self::users::names::{NameCollision, USER_KEYS, UserKey};
 pub use apply::Payload;
-pub use audit_log::EntryMeta;
 pub use command::payload_secret;
 pub use command::{Account, Counter, CounterKey, Micros, Pruned};
-pub use console::{TOKEN_ACTOR, link_actor};
-pub use day_keys::{DISK_ROWS, DiskDayKey, StoredDayKey};
-pub use destinations::Destination;
 pub use effects::{
     AdmittedCall, ApprovalFailure, Bound, Changed, CommandResult, Denial, DenialHint, DeniedBy,
     Effects, ElementResult, JoinRefusal, PayloadWrite, Receipts, Rejection, TreeHead, Unauthorised,
     Write,
 };
 pub use load::{LoadError, RowKind, digest_of_objects};
-pub use oauth::GATEWAY_ACTOR;
-pub use parts::{default_prefix, is_prefix};
-pub use payloads::PayloadFile;
 pub use rows::console::{BreakGlassUse, ChangeRequest};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
 pub use rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
@@ -83,14 +63,17 @@ pub use rows::{
     MemberRole, Membership, NodeBoot, OpenCall, PastRevision, Policy, QuotaReservation,
     RenewalLease, Server, SettledCall, SignIn, SignInRules, VaultRow,
 };
-pub use shadows::ShadowPolicy;
-pub use tools::inventory::ToolState;
-pub use users::{NameCollision, USER_KEYS, UserKey};
-pub use vault::{SHARED, sealed_by};
 
+use tollbook_audit::Head;
+
+use self::audit::{baseline, day_keys, retention};
+use self::dispatch::{console, oauth, tools};
+use self::grants::{parts, senders};
+use self::servers::annotations;
+use self::servers::credentials::CredentialTables;
+use self::users::directory;
 use command::{CallId, CaptureSetting, DayKey, GrantId, Handle, JoinTokenId, LegalHold, ServerId};
 use rows::{AppliedSequences, CensusProgress, ClusterRow, DayKeySweep, InputRound, StateMeta};
-use vault::CredentialTables;
 
 /// Identifies an input round by its grant and the handle with which the client resumes it.
 type RoundKey = (GrantId, Handle);
@@ -160,7 +143,7 @@ pub struct State {
     shadows: BTreeMap<String, ShadowPolicy>,
     senders: senders::SenderTables,
     annotations: annotations::Annotations,
-    directory: users::directory::UserTables,
+    directory: directory::UserTables,
     /// A running digest of all writes, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }

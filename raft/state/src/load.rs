@@ -10,6 +10,10 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
+use tollbook_audit::head::HeadError;
+use tollbook_audit::{Head, hex};
+
+use crate::audit::text;
 use crate::codec::{self, CodecError};
 use crate::command::{Counter, GrantId, LegalHold, SIGNED_BACKUPS};
 use crate::effects::Write;
@@ -17,10 +21,7 @@ use crate::rows::{
     self, AppliedSequences, ClusterRow, Credential, DayKeyRow, Grant, GsRow, HandleRow, InputRound,
     JoinToken, ManifestRow, MetaRow, NodeBoot, OpenCall, Policy, Row, Server, SettledCall,
 };
-use crate::text;
 use crate::{Destination, DiskDayKey, ShadowPolicy, State};
-use tollbook_audit::head::HeadError;
-use tollbook_audit::{Head, hex};
 
 pub use self::kinds::RowKind;
 

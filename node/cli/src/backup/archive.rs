@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use tar::{Archive, EntryType};
 use tempfile::TempDir;
 
-use tollbook_control::offline::backup::STATE;
+use tollbook_daemon::offline::backup::STATE;
 
 /// Why no backup could be unpacked from an archive.
 #[derive(Debug, thiserror::Error)]

@@ -8,15 +8,15 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use tollbook_api::BackupParts;
 use tollbook_audit::dir::{Records, segments, sync_parents};
 use tollbook_audit::layout::{PAYLOADS, payload_name};
 use tollbook_audit::payload::{
     EXPIRED_FILE, PayloadFault, PayloadFiles, PayloadRef, PayloadReport, check_payloads,
     expired_before, first_needed_file, format_expired, parse_expired, payload_files, reference_in,
 };
-use tollbook_control::admin::api::BackupParts;
 use tollbook_control::dir::write_atomically;
-use tollbook_control::offline::backup::{BackupError, io_error};
+use tollbook_daemon::offline::backup::{BackupError, io_error};
 
 use super::{CreateError, LOG};
 use crate::client::{AdminClient, ClientError};

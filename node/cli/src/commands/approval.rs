@@ -7,11 +7,11 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::Method;
 
-use tollbook_control::admin::api::{ApprovalReason, AskedCall, AskedCallInFull, RefusalReason};
+use tollbook_api::{ApprovalReason, AskedCall, AskedCallInFull, RefusalReason};
+use tollbook_base::text::spelled_out;
 
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::client::AdminClient;
-use crate::text::spelled_out;
 
 /// The polling interval of `list --follow`.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);

@@ -7,15 +7,15 @@ use http::Method;
 use serde::Serialize;
 use serde_json::json;
 
+use tollbook_api::BackupRecorded;
 use tollbook_audit::Head;
 use tollbook_audit::payload::{PayloadReport, add_payloads};
 use tollbook_audit::report::Strictness;
-use tollbook_control::admin::api::BackupRecorded;
+use tollbook_base::times::time;
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError, read_value};
-use tollbook_control::offline::backup::{self, BackupError};
-use tollbook_control::offline::restore::{self, Grants, RestoreError, RestoreKey};
-use tollbook_control::times::time;
+use tollbook_daemon::offline::backup::{self, BackupError};
+use tollbook_daemon::offline::restore::{self, Grants, RestoreError, RestoreKey};
 use tollbook_gate::token::{Token, TokenClass};
 
 use super::init::{address, listen, log_origin};

@@ -8,12 +8,12 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use tollbook_api as api;
+use tollbook_base::text::shown;
 use tollbook_clients::{Client, GatewayLink, System, snippet, variable};
-use tollbook_control::admin::api;
 
 use self::import::ImportArgs;
 use super::{Exit, Failure, NodeArgs, Output, OutputForm, note, out};
-use crate::text::shown;
 
 /// Characters of a name or path that are printed.
 const SHOWN_CHARS_MAX: usize = 300;

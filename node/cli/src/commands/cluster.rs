@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
-use tollbook_control::admin::api::{
+use tollbook_api::{
     AuditLogReach, AuthorityRenewed, ClusterNode, ClusterRole, ClusterStatus, Drained,
     JoinTokenMade, MemberChanged, TransferTo, Transferred,
 };

@@ -6,14 +6,14 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
-use tollbook_control::admin::api::{DiagnosisLevel, Reloaded, SettingsInUse};
+use tollbook_api::{DiagnosisLevel, Reloaded, SettingsInUse};
+use tollbook_base::text::shown;
 use tollbook_control::config::{ConfigLayers, current_name};
 use tollbook_control::dir::Dir;
 use tollbook_control::doctor::{check_bootstrap, check_config};
 
 use super::{Exit, Failure, NodeArgs, Output, doctor, note, out, warn};
 use crate::client::ClientError;
-use crate::text::shown;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {

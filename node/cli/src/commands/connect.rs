@@ -6,11 +6,11 @@ use clap::Args;
 use http::HeaderValue;
 use tokio::io::{stdin, stdout};
 
+use tollbook_base::clock::Clock;
 use tollbook_control::client_certificates::check_dates;
 use tollbook_control::dir::read_token;
 use tollbook_gate::token::TokenClass;
 use tollbook_upstream::Target;
-use tollbook_upstream::clock::Clock;
 use tollbook_upstream::tls::{ClientIdentity, PrivateCa, TlsFileError};
 
 use super::run::{failure, runtime};

@@ -3,7 +3,7 @@
 use clap::Args;
 use http::Method;
 
-use tollbook_control::admin::api::ConsoleLink;
+use tollbook_api::ConsoleLink;
 
 use super::run::runtime;
 use super::{Exit, Failure, NodeArgs, Output, note, out};

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 use zeroize::Zeroizing;
 
-use tollbook_control::admin::api::{
+use tollbook_api::{
     Credential, CredentialSet, CredentialValue, NotRevoked, Owner, OwnerRemoved, Review, Reviewed,
     UserChanged, UserRename, UserSummary,
 };

@@ -12,11 +12,9 @@ use clap::Args;
 use http::Method;
 use serde::de::DeserializeOwned;
 
-use tollbook_control::admin::api::{
-    ConfigurationApplied, ConfigurationPlan, IssuedGrant, PlanAction, PlanRequest,
-};
-
 pub(super) use self::export::{ExportConfigArgs, export, schema};
+use tollbook_api::{ConfigurationApplied, ConfigurationPlan, IssuedGrant, PlanAction, PlanRequest};
+
 use self::files::ConfigFiles;
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::client::ClientError;

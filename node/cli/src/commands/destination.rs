@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use http::Method;
 
-use tollbook_control::admin::api::{DestinationConfig, DestinationStatus, ObjectName};
+use tollbook_api::{DestinationConfig, DestinationStatus, ObjectName};
 use tollbook_state::command::{DestinationKind, EventFormat, NotificationKind};
 
 use super::server::read_ca;

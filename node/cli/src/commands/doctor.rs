@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use tollbook_control::admin::api::{Diagnoses, Diagnosis, DiagnosisLevel};
+use tollbook_api::{Diagnoses, Diagnosis, DiagnosisLevel};
+use tollbook_base::text::shown;
 use tollbook_control::doctor::check_directory;
 
 use super::{Exit, Failure, NodeArgs, Output, note, out};
 use crate::client::ClientError;
-use crate::text::shown;
 
 /// Diagnose problems on a node and suggest fixes
 ///

@@ -1,9 +1,8 @@
 //! Renders a policy's errors and warnings, each with its position and source line.
 
-use tollbook_control::admin::api::{Finding, Severity};
-
-pub(super) use crate::text::shown;
-use crate::text::visible;
+use tollbook_api::{Finding, Severity};
+pub(super) use tollbook_base::text::shown;
+use tollbook_base::text::visible;
 
 /// The most characters shown of a line; a minified policy is one very long line.
 const SHOWN_CHARS: usize = 88;

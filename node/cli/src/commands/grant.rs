@@ -5,13 +5,13 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::Method;
 
-use tollbook_audit::evidence::{TimeInput, span};
-use tollbook_control::admin::api::{
-    self, GrantBinding, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer,
+use tollbook_api::{
+    self as api, GrantBinding, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer,
     GrantServerNew, GrantStatus, GrantTime, GrantTurn,
 };
+use tollbook_audit::evidence::{TimeInput, span};
+use tollbook_base::times::time;
 use tollbook_control::config::write_duration;
-use tollbook_control::times::time;
 
 use super::{Exit, Failure, NodeArgs, Output, note, out};
 

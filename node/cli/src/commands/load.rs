@@ -9,6 +9,11 @@ use std::time::Duration;
 use clap::{Args, Subcommand, value_parser};
 use tempfile::NamedTempFile;
 
+use tollbook_load::compare::compare;
+use tollbook_load::report::LoadReport;
+use tollbook_load::{
+    ConnectionReuse, LoadCall, LoadOptions, LoadProgress, LoadTestError, Pace, page, show,
+};
 use tollbook_upstream::text_files::plain;
 
 use self::display::{ProgressPrinter, differences, print};
@@ -18,11 +23,6 @@ use self::flags::{
 };
 use super::run::{failure, runtime};
 use super::{Exit, Failure, Output, out, warn};
-use crate::load::compare::compare;
-use crate::load::report::LoadReport;
-use crate::load::{
-    ConnectionReuse, LoadCall, LoadOptions, LoadProgress, LoadTestError, Pace, page, show,
-};
 
 mod display;
 mod flags;
@@ -161,7 +161,7 @@ fn measure(run: &LoadRunArgs, output: Output) -> Result<Exit, Failure> {
     let reports = reports.collect::<Result<Vec<OutputFile>, Failure>>()?;
     let mut told = ProgressPrinter::default();
     let runtime = runtime()?;
-    let measured = runtime.block_on(crate::load::run(&asked, &mut |news: &LoadProgress| {
+    let measured = runtime.block_on(tollbook_load::run(&asked, &mut |news: &LoadProgress| {
         told.tell(news);
     }));
     told.end();
@@ -221,7 +221,8 @@ fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
         .map(|what| format!("the runs used different settings: {what}"));
     let unlike: Vec<String> = unlike.collect();
     unlike.iter().for_each(|what| warn(what));
-    let names = [&asked.one, path].map(|path| crate::text::shown(&path.to_string_lossy(), 60));
+    let names =
+        [&asked.one, path].map(|path| tollbook_base::text::shown(&path.to_string_lossy(), 60));
     if let Some(promised) = promised {
         let names = names.each_ref().map(String::as_str);
         promised.keep(&page::of_two(names, [&a, &b], &comparison, &unlike))?;
@@ -259,7 +260,7 @@ fn read(path: &Path) -> Result<LoadReport, Failure> {
 #[error("`{path}` cannot be used")]
 struct UnreadableReport {
     path: PathBuf,
-    source: crate::load::report::ReportReadError,
+    source: tollbook_load::report::ReportReadError,
 }
 
 impl LoadRunArgs {

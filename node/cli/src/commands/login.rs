@@ -8,9 +8,9 @@ use http::Method;
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
-use tollbook_control::admin::api::{LoginCode, RoleHolder, SignInWays};
-use tollbook_control::oauth::form::Parameters;
-use tollbook_control::oauth::random::random_text;
+use tollbook_api::{LoginCode, RoleHolder, SignInWays};
+use tollbook_identity::oauth::form::Parameters;
+use tollbook_identity::oauth::random::random_text;
 
 use super::run::{failure, runtime};
 use super::{Exit, Failure, NodeArgs, Output, note, out};

@@ -8,8 +8,8 @@ use std::io::{self, Write as _};
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
-use tollbook_control::admin::api;
-use tollbook_control::names::{escape_line, escape_text};
+use tollbook_api as api;
+use tollbook_base::text::{escape_line, escape_text};
 
 use super::{Exit, Failure, Output};
 

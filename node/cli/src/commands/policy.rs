@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use tollbook_control::admin::api::{self, Finding, PolicyApplied, PolicyRevision, PolicyText};
+use tollbook_api::{self as api, Finding, PolicyApplied, PolicyRevision, PolicyText};
 use tollbook_policy::limits::POLICY_BYTES;
 use tollbook_upstream::text_files::plain;
 

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use tollbook_base::times::time;
 use tollbook_control::dir::Dir;
-use tollbook_control::node::NodeError;
-use tollbook_control::offline::local_store::{OfflineCluster, storage};
-use tollbook_control::times::time;
+use tollbook_daemon::node::NodeError;
+use tollbook_daemon::offline::local_store::{OfflineCluster, storage};
 use tollbook_raft::{StartError, Survivor};
 use tollbook_state::CommandResult;
 use tollbook_state::command::Command;

@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 use http::Method;
 
+use tollbook_api::{RoleChange, RoleHolder, RoleNew, RoleRotation, StaffRole};
 use tollbook_audit::hex;
-use tollbook_control::admin::api::{RoleChange, RoleHolder, RoleNew, RoleRotation, StaffRole};
 use tollbook_gate::token::{Token, TokenClass};
 
 use super::run::failure;

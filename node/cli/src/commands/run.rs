@@ -7,7 +7,7 @@ use clap::Args;
 use tokio::runtime::{Builder, Runtime};
 
 use tollbook_control::cluster::bootstrap::BootstrapError;
-use tollbook_control::node::NodeError;
+use tollbook_daemon::node::NodeError;
 use tollbook_raft::{self as raft, QuicError, StartError};
 use tollbook_storage::EngineError;
 

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
-use tollbook_control::admin::api::{RecoveryKey, SealStatus};
+use tollbook_api::{RecoveryKey, SealStatus};
 
 use super::{Exit, Failure, NodeArgs, Output, note, out};
 use crate::client::ClientError;

@@ -7,7 +7,7 @@ use http::Method;
 use serde::Serialize;
 use serde_json::json;
 
-use tollbook_control::admin::api::{self, HeaderReference, OnChange, ServerNew};
+use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew};
 use tollbook_upstream::tls::PrivateCa;
 
 use super::{Exit, Failure, NodeArgs, Output, one_of, out, warn};

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use http::Method;
 
-use tollbook_control::admin::api::{SigningKeyRotation, SigningKeys};
+use tollbook_api::{SigningKeyRotation, SigningKeys};
 
 use super::{Exit, Failure, NodeArgs, Output, note, out};
 

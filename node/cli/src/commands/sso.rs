@@ -10,8 +10,8 @@ use clap::Subcommand;
 use http::Method;
 use serde::Serialize;
 
-use tollbook_control::admin::api::{ActiveSsoRules, SignIn};
-use tollbook_control::oauth::rules::Rules;
+use tollbook_api::{ActiveSsoRules, SignIn};
+use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::limits::OAUTH_TEXT_BYTES;
 use tollbook_upstream::text_files;
 

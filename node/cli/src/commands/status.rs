@@ -2,11 +2,11 @@
 
 use clap::Args;
 
-use tollbook_control::admin::api::{ClusterHealth, NodeHealth};
-use tollbook_gate::units::approximate_size;
+use tollbook_api::{ClusterHealth, NodeHealth};
+use tollbook_base::text::shown;
+use tollbook_base::units::approximate_size;
 
 use super::{Exit, Failure, NodeArgs, Output, cluster, doctor, out};
-use crate::text::shown;
 
 /// Show the health of a node and its cluster
 ///

@@ -12,15 +12,17 @@ use http::{HeaderMap, HeaderValue, Method};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use tollbook_base::clock::Clock;
 use tollbook_control::dir::{DirError, write_atomically};
-use tollbook_control::oauth::client::{AuthorizationAttempt, ClientSettings, IssuerClient, Tokens};
-use tollbook_control::oauth::connector::{ConnectOptions, KnownClients, discover};
-use tollbook_control::oauth::dpop;
-use tollbook_control::oauth::error::OAuthError;
-use tollbook_control::oauth::fetch::Fetcher;
-use tollbook_control::oauth::form::Parameters;
 use tollbook_gate::sender::DPOP;
-use tollbook_upstream::clock::Clock;
+use tollbook_identity::oauth::client::{
+    AuthorizationAttempt, ClientSettings, IssuerClient, Tokens,
+};
+use tollbook_identity::oauth::connector::{ConnectOptions, KnownClients, discover};
+use tollbook_identity::oauth::dpop;
+use tollbook_identity::oauth::error::OAuthError;
+use tollbook_identity::oauth::fetch::Fetcher;
+use tollbook_identity::oauth::form::Parameters;
 use tollbook_upstream::jws::JwsKey;
 use tollbook_upstream::{ConnectRules, Target, trust};
 

@@ -15,11 +15,11 @@ use tokio_util::task::TaskTracker;
 
 use tollbook_audit::dir::{VerifyOptions, verify};
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_load::sample::Sample;
 
 use super::DemoError;
 use super::agent::Agent;
 use crate::dev_gateway::DevGrant;
-use crate::sample::Sample;
 
 /// The timeout for any one step. A healthy cluster needs a fraction of it.
 const STEP_DONE_WITHIN: Duration = Duration::from_secs(30);

@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 
 use tollbook_control::dir::Dir;
-use tollbook_control::offline::restore::RestoreKey;
 use tollbook_control::payload_reader::DecryptingReader;
+use tollbook_daemon::offline::restore::RestoreKey;
 use tollbook_evidence::calls::{CallFilter, CallLine, CallLog, CallQuery, search};
 
 use crate::call_details::story;

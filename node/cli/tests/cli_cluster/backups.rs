@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::segments;
-use tollbook_control::offline::backup::{BackupError, open_backup, read_state};
+use tollbook_daemon::offline::backup::{BackupError, open_backup, read_state};
 use tollbook_state::State;
 use tollbook_state::codec::{encode_row_count, encode_rows};
 

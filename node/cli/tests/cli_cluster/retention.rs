@@ -138,7 +138,7 @@ fn a_legal_hold_stops_pruning_erasure_and_payload_expiry() {
         "exists",
     );
     let at = tollbook_audit::Micros(office.last("intent")["t"].as_u64().unwrap());
-    let day = String::from_iter(tollbook_control::times::time(at).chars().take(10));
+    let day = String::from_iter(tollbook_base::times::time(at).chars().take(10));
     let erase = format!("audit erase --grant s --day {day}");
     for line in [PRUNE, &format!("{PRUNE} --skip-exports r"), &erase] {
         assert_has(&office.run(line, 6), "the legal hold `case` covers it");

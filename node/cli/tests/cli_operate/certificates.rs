@@ -15,7 +15,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConnection, ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
 use tollbook_upstream::tls::PrivateCa;
 
 use crate::machine::{Machine, request_for};

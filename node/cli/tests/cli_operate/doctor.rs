@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use flate2::read::GzDecoder;
 use rustix::process::{Resource, Rlimit, prlimit};
 
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
 
 use crate::certificates::Ca;
 use crate::machine::{Machine, assert_has, eventually, ran};

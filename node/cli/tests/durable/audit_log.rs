@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use tollbook::dev_gateway::DevGateway;
 use tollbook_audit::dir::{Records, VerifyOptions, verify};
-use tollbook_control::node::StartOptions;
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
+use tollbook_daemon::node::StartOptions;
 
 use crate::connection::BlockingClient;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tollbook::dev_gateway::DevGateway;
-use tollbook_control::node::StartOptions;
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
+use tollbook_daemon::node::StartOptions;
 
 use crate::audit_log::{outcomes, records, verdict};
 use crate::connection::BlockingClient;

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use tollbook_audit::dir::segments;
 use tollbook_audit::frame::next_frame;
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
 
 use crate::audit_log::{outcomes, records, verdict};
 use crate::connection::{BlockingClient, traceparent};

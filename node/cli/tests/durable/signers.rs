@@ -6,13 +6,13 @@ use std::sync::Arc;
 use tollbook_audit::dir::{VerifyOptions, verify};
 use tollbook_audit::note::Note;
 use tollbook_audit::trust::{Trust, cluster_text};
+use tollbook_base::clock::Clock;
 use tollbook_control::config::Config;
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_control::node::{NodeError, ServingNode, StartOptions};
+use tollbook_daemon::node::{NodeError, ServingNode, StartOptions};
 use tollbook_raft::{Cluster, ClusterOptions};
 use tollbook_state::command::{Command, Genesis};
 use tollbook_storage::{Paths, Rocks};
-use tollbook_upstream::clock::Clock;
 
 use crate::audit_log::records;
 

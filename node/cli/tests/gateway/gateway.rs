@@ -12,12 +12,12 @@ use tokio::time::timeout;
 
 use tollbook::dev_gateway::{DevGateway, DevGrant};
 use tollbook_audit::dir::{Records, VerifyOptions, verify};
+use tollbook_base::clock::Clock;
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, read_token};
-use tollbook_control::node::StartOptions;
+use tollbook_daemon::node::StartOptions;
 use tollbook_gate::token::TokenClass;
 use tollbook_state::command::ServerId;
-use tollbook_upstream::clock::Clock;
 
 use crate::client::{Client, PATIENCE, RawRequest, ask};
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use tollbook::dev_gateway::{DevGateway, DevGrant, policy_put};
-use tollbook_control::node::StartOptions;
+use tollbook_base::clock::Clock;
+use tollbook_daemon::node::StartOptions;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantId, GrantPut, Micros};
-use tollbook_upstream::clock::Clock;
 
 use crate::answers::assert_unavailable;
 use crate::client::{Client, RawRequest, ask};

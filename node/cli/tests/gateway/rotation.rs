@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tollbook::dev_gateway::DevGrant;
-use tollbook_control::node::StartOptions;
+use tollbook_base::clock::Clock;
+use tollbook_daemon::node::StartOptions;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantRotate, Micros};
-use tollbook_upstream::clock::Clock;
 
 use crate::client::RawRequest;
 use crate::gateway::{ALLOW, Gateway};

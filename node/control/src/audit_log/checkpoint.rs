@@ -39,7 +39,7 @@ const CHECKPOINT_KEPT_WITHIN: Duration = Duration::from_secs(10);
 
 /// While this node is the leader, commits a `seal` record once a second if there are new records,
 /// and immediately after it becomes the leader or the members change. Runs until the node stops.
-pub(crate) async fn seal_regularly(audit_log: Arc<AuditLog>) {
+pub async fn seal_regularly(audit_log: Arc<AuditLog>) {
     let mut waited = Duration::ZERO;
     let mut before = None;
     loop {
@@ -87,7 +87,7 @@ async fn write_baseline(audit_log: &AuditLog) {
 }
 
 /// Starts the cosigner, which runs until the node has shut down.
-pub(crate) fn cosign(
+pub fn cosign(
     audit_log: &Arc<AuditLog>,
     asks: &PeerHandlerRegistry,
     background: &TaskTracker,
@@ -244,7 +244,7 @@ fn open_tiles(log: &Path, pruned: Option<Pruned>) -> io::Result<TileWriter> {
 
 /// On the leader, commits a `seal` record over any new records and waits until the checkpoint is
 /// stored. Called at startup and at graceful shutdown.
-pub(crate) async fn make(audit_log: &AuditLog) {
+pub async fn make(audit_log: &AuditLog) {
     let Some(size) = seal(audit_log).await else {
         return;
     };
@@ -296,7 +296,7 @@ async fn seal(audit_log: &AuditLog) -> Option<u64> {
 }
 
 /// Keeps the node's copy of the trust file in sync with the voters, until the node stops.
-pub(crate) async fn sync_trust_file(audit_log: Arc<AuditLog>) {
+pub async fn sync_trust_file(audit_log: Arc<AuditLog>) {
     let mut changes = audit_log.cluster.replica().changes();
     loop {
         changes.mark_unchanged();

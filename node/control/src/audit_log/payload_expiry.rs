@@ -13,10 +13,10 @@ use tollbook_audit::Head;
 use tollbook_audit::payload::{
     NeededFile, expired_before, first_needed_file, first_record_since, payload_files,
 };
+use tollbook_base::clock::Moment;
 use tollbook_raft::Payloads;
 use tollbook_state::command::Micros;
 use tollbook_state::{PayloadFile, State};
-use tollbook_upstream::clock::Moment;
 
 use crate::audit_log::AuditLog;
 
@@ -52,7 +52,7 @@ impl ExpiryInputs {
 }
 
 /// Runs until the node stops. `at_least` is this node's own minimum retention.
-pub(crate) async fn delete_expired(audit_log: Arc<AuditLog>, at_least: Duration) {
+pub async fn delete_expired(audit_log: Arc<AuditLog>, at_least: Duration) {
     let clock = &audit_log.identity.clock;
     let since = |then: Moment| Duration::from_micros(clock.moment().micros_since(then));
     let mut log_time = (Micros(0), clock.moment());

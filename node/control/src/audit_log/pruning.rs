@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tollbook_audit::Head;
 use tollbook_audit::dir::{self, DeletedFiles, PruneError};
+use tollbook_base::clock::Moment;
 use tollbook_evidence::calls::remove_pruned_summaries;
 use tollbook_state::State;
-use tollbook_upstream::clock::Moment;
 
 use crate::audit_log::{AuditLog, retention};
 
@@ -22,7 +22,7 @@ const TILES_AT_ONCE: usize = 1000;
 
 /// Runs until the node stops. The steps are sequential, because pruning writes some of the tiles
 /// that are removed here.
-pub(crate) async fn run_pruning(audit_log: Arc<AuditLog>) {
+pub async fn run_pruning(audit_log: Arc<AuditLog>) {
     let mut done = PruneProgress::default();
     for look in 0_u64.. {
         if let Some(before) = allowed(&audit_log, &mut done)

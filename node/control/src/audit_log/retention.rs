@@ -24,7 +24,7 @@ const TILE_PAUSE: Duration = Duration::from_millis(200);
 
 /// The whole segments that are older than `time` and end at or before the record `at_most`, and the
 /// time of the first record after them.
-pub(crate) async fn prunable(
+pub async fn prunable(
     audit_log: &AuditLog,
     time: Micros,
     at_most: u64,
@@ -55,7 +55,7 @@ pub(crate) async fn prunable(
 }
 
 /// Copies the segments below `before` to this node's archive, if it has one.
-pub(crate) async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), ArchiveError> {
+pub async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), ArchiveError> {
     let Some(folder) = &audit_log.identity.config.monitoring.archive_dir else {
         return Ok(());
     };
@@ -94,7 +94,7 @@ fn limits(state: &State, now: Micros) -> Option<(Micros, u64)> {
 }
 
 /// On the leader, prunes expired records once a day. Runs until the node stops.
-pub(crate) async fn prune_daily(audit_log: Arc<AuditLog>) {
+pub async fn prune_daily(audit_log: Arc<AuditLog>) {
     let (clock, mut last_attempt) = (audit_log.identity.clock, None);
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
         let now = audit_log.gateway.replica.now();

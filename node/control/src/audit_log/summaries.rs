@@ -15,7 +15,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(30);
 const NEW_RECORDS_MIN: u64 = 10_000;
 
 /// Runs until the node stops.
-pub(crate) async fn keep_up(audit_log: Arc<AuditLog>) {
+pub async fn keep_up(audit_log: Arc<AuditLog>) {
     let (mut last_size, mut last_segment) = (0, 0);
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
         let size = audit_log

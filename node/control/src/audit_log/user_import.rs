@@ -19,7 +19,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// Runs until the node stops.
-pub(crate) async fn run_when_due(audit_log: Arc<AuditLog>) {
+pub async fn run_when_due(audit_log: Arc<AuditLog>) {
     let mut pause = CHECK_EVERY;
     while !audit_log.gateway.health.stops_within(pause).await {
         pause = CHECK_EVERY;

@@ -15,16 +15,16 @@ use futures_util::future::join_all;
 use serde_json::json;
 use zeroize::Zeroizing;
 
+pub use super::secret::ClusterSecretError;
+use tollbook_base::clock::Clock;
 use tollbook_raft::{
     Authority, CERTIFICATE_LIFE, CertError, Fingerprint, JoinHook, PeerIdentity, PeerKey,
     PeerTransport as _, Quic, QuicError, QuicSettings, WallClock, ask_to_join,
 };
-use tollbook_upstream::clock::Clock;
 use tollbook_upstream::with_causes;
 
 use super::join_token::Invitation;
 use super::joining::{self, Joiner, Welcome};
-pub use super::secret::ClusterSecretError;
 use super::secret::{ClusterSecret, Greeting, PROOF_PREFIX};
 use crate::config::{Address, Config};
 use crate::dir::{ClusterKeys, DataDirBuilder, DirError, read_value};

@@ -24,7 +24,7 @@ use crate::dir::DirError;
 use crate::identity::Identity;
 
 /// The first byte of CA rotation messages, which selects their handler.
-pub(crate) const ASK: u8 = 3;
+pub const ASK: u8 = 3;
 const VERSION: u32 = 1;
 /// The timeout for one step on a member, which writes two small files.
 const STEP_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ struct StepDone {
 
 /// Why the CA was not rotated, or not on every member.
 #[derive(Debug, Error)]
-pub(crate) enum AuthorityError {
+pub enum AuthorityError {
     #[error("cannot create a certificate")]
     Certificate(#[from] CertError),
     #[error(transparent)]
@@ -77,10 +77,7 @@ pub(crate) enum AuthorityError {
 }
 
 /// Gives all members certificates from a new CA. Safe to repeat.
-pub(crate) async fn renew(
-    identity: &Identity,
-    members: &Members,
-) -> Result<Fingerprint, AuthorityError> {
+pub async fn renew(identity: &Identity, members: &Members) -> Result<Fingerprint, AuthorityError> {
     let authority = next(identity)?;
     let text = authority.to_pem();
     for step in [
@@ -145,7 +142,7 @@ async fn ask(
 }
 
 /// The handler for other members' rotation requests.
-pub(crate) fn hook(identity: Arc<Identity>) -> PeerRequestHandler {
+pub fn hook(identity: Arc<Identity>) -> PeerRequestHandler {
     Arc::new(move |from, message| {
         let identity = Arc::clone(&identity);
         Box::pin(async move {

@@ -12,9 +12,9 @@ use tollbook_raft::Fingerprint;
 #[derive(Clone, Debug)]
 pub struct Invitation {
     /// Admits one node.
-    pub(crate) token: Token,
+    pub token: Token,
     /// The fingerprint of the cluster CA.
-    pub(crate) authority: Fingerprint,
+    pub authority: Fingerprint,
 }
 
 /// Why a text is not a valid invitation. The errors never quote the text.
@@ -45,7 +45,7 @@ impl Invitation {
     }
 
     /// Returns the invitation as text, which is a secret.
-    pub(crate) fn expose(&self) -> zeroize::Zeroizing<String> {
+    pub fn expose(&self) -> zeroize::Zeroizing<String> {
         let fingerprint = hex(&self.authority.0);
         zeroize::Zeroizing::new(format!("{}.{fingerprint}", self.token.expose()))
     }

@@ -20,6 +20,7 @@ use zeroize::Zeroizing;
 
 use tollbook_audit::note::LogKey;
 use tollbook_audit::{hex, unhex, unhex_all};
+use tollbook_base::clock::Clock;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{
     Authority, CERTIFICATE_LIFE, CertError, Fingerprint, JoinError, JoinHook, MemberChange,
@@ -27,7 +28,6 @@ use tollbook_raft::{
 };
 use tollbook_state::command::{Command, Join, JoinTokenId, MAX_CLUSTER_VERSION, VAULT};
 use tollbook_state::{CommandResult, JoinRefusal, State};
-use tollbook_upstream::clock::Clock;
 
 use crate::cluster::join_token::Invitation;
 use crate::cluster::secret::{self, ClusterSecret, SecretAdmission};
@@ -244,10 +244,10 @@ impl JoinAcceptedMessage {
 
 /// Handles requests to join the cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct JoinService {
-    pub(crate) replica: Replica,
-    pub(crate) members: Members,
-    pub(crate) identity: Arc<Identity>,
+pub struct JoinService {
+    pub replica: Replica,
+    pub members: Members,
+    pub identity: Arc<Identity>,
     /// `None` if this node admits members by join token only.
     secret: Option<ClusterSecret>,
     /// Held during an admission by the secret, so that two requests do not compete for the same
@@ -258,7 +258,7 @@ pub(crate) struct JoinService {
 impl JoinService {
     /// Reads the cluster secret, if one is configured. It may be deleted once all nodes have
     /// joined.
-    pub(crate) fn new(replica: Replica, members: Members, identity: Arc<Identity>) -> Self {
+    pub fn new(replica: Replica, members: Members, identity: Arc<Identity>) -> Self {
         let secret = ClusterSecret::read(&identity.config.bootstrap).unwrap_or_else(|error| {
             tracing::info!(%error, "this node admits new members by join token only");
             None
@@ -284,12 +284,12 @@ impl JoinService {
 }
 
 /// The response to join requests while this node is starting.
-pub(crate) fn starting() -> Bytes {
+pub fn starting() -> Bytes {
     json_bytes(&json!({ "refused": "this node is starting; try again" }))
 }
 
 /// Answers requests to join.
-pub(crate) fn hook(entrance: JoinService) -> JoinHook {
+pub fn hook(entrance: JoinService) -> JoinHook {
     Arc::new(move |from, request| {
         let entrance = entrance.clone();
         Box::pin(async move {

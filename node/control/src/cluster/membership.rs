@@ -30,12 +30,12 @@ const HAND_OVER_CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// Whether this node creates a cluster when its directory is empty. Node IDs are never reused, and
 /// a node that joins gets a higher one.
-pub(crate) fn begins(config: &Config) -> bool {
+pub fn begins(config: &Config) -> bool {
     config.node.id == 1
 }
 
 /// This node's name, addresses and keys, as its peers should know them.
-pub(crate) fn peer(dir: &Dir, config: &Config, bound: SocketAddr) -> Result<Peer, DirError> {
+pub fn peer(dir: &Dir, config: &Config, bound: SocketAddr) -> Result<Peer, DirError> {
     let verifier: VerifierKey = dir.node_key()?.verifier();
     let identity = dir.peer_identity(config)?;
     Ok(Peer {
@@ -59,11 +59,7 @@ fn peer_address(config: &Config, bound: SocketAddr) -> String {
 }
 
 /// Updates this node's addresses in the membership whenever the stored ones differ.
-pub(crate) async fn keep_address(
-    identity: Arc<Identity>,
-    members: Members,
-    stopping: CancellationToken,
-) {
+pub async fn keep_address(identity: Arc<Identity>, members: Members, stopping: CancellationToken) {
     loop {
         let mine = peer(&identity.dir, &identity.config, identity.peer);
         let MemberStatus {
@@ -91,11 +87,7 @@ pub(crate) async fn keep_address(
 
 /// Asks to be promoted to voter, if `bootstrap.nodes` lists this node. The leader rejects the
 /// request until this node has caught up.
-pub(crate) async fn promote_self(
-    identity: Arc<Identity>,
-    members: Members,
-    stopping: CancellationToken,
-) {
+pub async fn promote_self(identity: Arc<Identity>, members: Members, stopping: CancellationToken) {
     let Config {
         bootstrap, node, ..
     } = &identity.config;
@@ -121,7 +113,7 @@ pub(crate) async fn promote_self(
 
 /// Renews this node's certificate when a third of its life is left. Peers see the next one at their
 /// next connection; nothing is restarted.
-pub(crate) async fn renew_certificate(identity: Arc<Identity>, stopping: CancellationToken) {
+pub async fn renew_certificate(identity: Arc<Identity>, stopping: CancellationToken) {
     loop {
         let left = identity
             .quic
@@ -157,7 +149,7 @@ fn renew(identity: &Identity) -> Result<(), Box<dyn std::error::Error + Send + S
 
 /// If this node is the leader, transfers leadership to the most up-to-date voter. Best effort: if
 /// this fails, the other nodes hold an election.
-pub(crate) async fn resign(probe: &NodeStatusProbe) {
+pub async fn resign(probe: &NodeStatusProbe) {
     let members = probe.cluster.members();
     if !members.status().leads {
         return;
@@ -173,7 +165,7 @@ pub(crate) async fn resign(probe: &NodeStatusProbe) {
 }
 
 /// Transfers leadership to a voter. Returns whether it took over within [`HANDED_OVER_WITHIN`].
-pub(crate) async fn hand_over(members: &Members, to: NodeId) -> Result<bool, ChangeError> {
+pub async fn hand_over(members: &Members, to: NodeId) -> Result<bool, ChangeError> {
     if members.status().leader == Some(to) {
         return Ok(true);
     }
@@ -188,7 +180,7 @@ pub(crate) async fn hand_over(members: &Members, to: NodeId) -> Result<bool, Cha
 
 /// The responding voter, other than the leader, with the longest Raft log. Ties go to the lowest
 /// ID.
-pub(crate) async fn successor(probe: &NodeStatusProbe) -> Option<NodeId> {
+pub async fn successor(probe: &NodeStatusProbe) -> Option<NodeId> {
     let told = probe.ask_all().await;
     let status = probe.cluster.status();
     let others = status

@@ -15,7 +15,7 @@ pub(crate) const COSIGNER: u8 = 1;
 
 /// The registry of handlers for peer requests.
 #[derive(Default)]
-pub(crate) struct PeerHandlerRegistry(RwLock<PeerHooks>);
+pub struct PeerHandlerRegistry(RwLock<PeerHooks>);
 
 #[derive(Default)]
 struct PeerHooks {
@@ -29,7 +29,7 @@ struct PeerHooks {
 
 impl PeerHandlerRegistry {
     /// Dispatches messages. A message without a registered handler gets an empty response.
-    pub(crate) fn hook(self: &Arc<Self>) -> PeerRequestHandler {
+    pub fn hook(self: &Arc<Self>) -> PeerRequestHandler {
         let asks = Arc::clone(self);
         Arc::new(move |from, message| {
             let bound = |whose| asks.bound().answers.get(whose).map(Arc::clone);
@@ -41,7 +41,7 @@ impl PeerHandlerRegistry {
     }
 
     /// Dispatches streams. A stream is closed if no handler is registered yet.
-    pub(crate) fn connect_hook(self: &Arc<Self>) -> PeerStreamHandler {
+    pub fn connect_hook(self: &Arc<Self>) -> PeerStreamHandler {
         let asks = Arc::clone(self);
         Arc::new(move |from, channel| {
             let connect = asks.bound().connect.clone();
@@ -53,7 +53,7 @@ impl PeerHandlerRegistry {
     }
 
     /// Dispatches requests to join. `starting` is the response until a handler is registered.
-    pub(crate) fn join_hook(self: &Arc<Self>, starting: Bytes) -> JoinHook {
+    pub fn join_hook(self: &Arc<Self>, starting: Bytes) -> JoinHook {
         let asks = Arc::clone(self);
         Arc::new(move |from, request| {
             let join = asks.bound().join.clone();
@@ -65,22 +65,22 @@ impl PeerHandlerRegistry {
     }
 
     /// Registers the handler for messages whose first byte is `whose`.
-    pub(crate) fn bind(&self, whose: u8, answer: PeerRequestHandler) {
+    pub fn bind(&self, whose: u8, answer: PeerRequestHandler) {
         self.bound_mut().answers.insert(whose, answer);
     }
 
     /// Registers the handler for streams.
-    pub(crate) fn bind_connect(&self, connect: PeerStreamHandler) {
+    pub fn bind_connect(&self, connect: PeerStreamHandler) {
         self.bound_mut().connect = Some(connect);
     }
 
     /// Registers the handler for requests to join.
-    pub(crate) fn bind_join(&self, join: JoinHook) {
+    pub fn bind_join(&self, join: JoinHook) {
         self.bound_mut().join = Some(join);
     }
 
     /// Drops all handlers at shutdown.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         *self.bound_mut() = PeerHooks::default();
     }
 

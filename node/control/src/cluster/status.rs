@@ -12,16 +12,16 @@ use futures_util::future::join_all;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use tollbook_base::times::time;
 use tollbook_gate::gateway::Gateway;
 use tollbook_raft::{Cluster, CommitError, NodeId, PeerRequestHandler, Stats};
 
 use crate::config::Config;
 use crate::identity::Identity;
-use crate::times::time;
 use crate::version::SOFTWARE;
 
 /// The first byte of status requests, which selects their handler.
-pub(crate) const ASK: u8 = 2;
+pub const ASK: u8 = 2;
 const VERSION: u32 = 1;
 /// The timeout for a node's status report.
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
@@ -73,58 +73,58 @@ pub struct AuditLogReach {
 
 /// Fetches other nodes' status, and answers their requests for this node's.
 #[derive(Debug)]
-pub(crate) struct NodeStatusProbe {
-    pub(crate) cluster: Arc<Cluster>,
-    pub(crate) gateway: Arc<Gateway>,
-    pub(crate) identity: Arc<Identity>,
+pub struct NodeStatusProbe {
+    pub cluster: Arc<Cluster>,
+    pub gateway: Arc<Gateway>,
+    pub identity: Arc<Identity>,
 }
 
 /// A node's report of its own status.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct NodeReport {
+pub struct NodeReport {
     v: u32,
     /// Index of the newest entry that it has applied.
-    pub(crate) applied: u64,
+    pub applied: u64,
     /// Index of the last entry of its Raft log.
-    pub(crate) last_log: u64,
+    pub last_log: u64,
     /// Only from the leader: the index of the last entry that each member has.
     #[serde(default)]
-    pub(crate) matched: BTreeMap<NodeId, u64>,
+    pub matched: BTreeMap<NodeId, u64>,
     /// The Tollbook version.
-    pub(crate) software: String,
+    pub software: String,
     /// The URL of its data listener.
-    pub(crate) data: String,
+    pub data: String,
     /// The sync latency of its log; `None` before the first sync.
     #[serde(default)]
-    pub(crate) sync: Option<SyncTimes>,
+    pub sync: Option<SyncTimes>,
     /// How much of the audit log it has.
     #[serde(rename = "book")]
-    pub(crate) audit_log: AuditLogReach,
+    pub audit_log: AuditLogReach,
     /// When its peer certificate expires.
-    pub(crate) certificate_expires: String,
+    pub certificate_expires: String,
     /// In-flight calls.
-    pub(crate) calls: usize,
+    pub calls: usize,
     /// Bytes that are free on its disk.
     #[serde(default)]
-    pub(crate) disk_free: Option<u64>,
+    pub disk_free: Option<u64>,
     /// The reasons why it is not ready for calls.
     #[serde(default)]
-    pub(crate) not_ready: Vec<String>,
+    pub not_ready: Vec<String>,
     /// Its settings that should be the same on all nodes. Empty from older versions.
     #[serde(default)]
-    pub(crate) settings: BTreeMap<String, String>,
+    pub settings: BTreeMap<String, String>,
     /// When a backup was last made from it, in microseconds since 1970.
     #[serde(default)]
-    pub(crate) last_backup_us: Option<u64>,
+    pub last_backup_us: Option<u64>,
     /// Payloads that are missing or damaged on it, and that no other node has supplied.
     #[serde(default)]
     pub(crate) payloads_lacking: u64,
     /// It has not finished checking and copying payloads.
     #[serde(default)]
-    pub(crate) payloads_incomplete: bool,
+    pub payloads_incomplete: bool,
     /// The destinations that it fails to send to, and why.
     #[serde(default)]
-    pub(crate) failing_destinations: BTreeMap<String, String>,
+    pub failing_destinations: BTreeMap<String, String>,
     /// The servers that it cannot call for a reason inside the gateway, and why.
     #[serde(default)]
     pub(crate) outages: BTreeMap<String, String>,
@@ -134,7 +134,7 @@ pub(crate) struct NodeReport {
 }
 
 /// The handler for other nodes' status requests.
-pub(crate) fn hook(probe: Arc<NodeStatusProbe>) -> PeerRequestHandler {
+pub fn hook(probe: Arc<NodeStatusProbe>) -> PeerRequestHandler {
     Arc::new(move |_from, message| {
         let probe = Arc::clone(&probe);
         Box::pin(async move { probe.answer(&message).await })
@@ -187,7 +187,7 @@ impl NodeStatusProbe {
 
     /// Answers a request whose first byte has been removed. An unreadable request gets an empty
     /// response.
-    pub(crate) async fn answer(&self, question: &[u8]) -> Bytes {
+    pub async fn answer(&self, question: &[u8]) -> Bytes {
         let written = match serde_json::from_slice(question) {
             Ok(StatusMessage {
                 v: VERSION,
@@ -213,7 +213,7 @@ impl NodeStatusProbe {
     }
 
     /// Collects the reports of all members that respond in time, always including this node.
-    pub(crate) async fn ask_all(&self) -> BTreeMap<NodeId, NodeReport> {
+    pub async fn ask_all(&self) -> BTreeMap<NodeId, NodeReport> {
         let question = encode(StatusRequestKind::Status);
         let asked = self.cluster.members().others().into_iter().map(|id| {
             let asked = self.cluster.ask(id, question.clone(), STATUS_WITHIN);
@@ -232,7 +232,7 @@ impl NodeStatusProbe {
     /// Waits at most [`APPLIED_WITHIN`] until all reachable members have applied as much as this
     /// node, so that no client gets a token that another node does not know yet. Returns the names
     /// of the members that are still behind.
-    pub(crate) async fn wait_until_applied(&self) -> Vec<String> {
+    pub async fn wait_until_applied(&self) -> Vec<String> {
         let index = self.cluster.applied().borrow().index;
         let question = encode(StatusRequestKind::Applied { index });
         let asked = self.cluster.members().others().into_iter().map(|id| {
@@ -254,7 +254,7 @@ impl NodeStatusProbe {
     }
 
     /// Waits until this node has applied everything committed so far, even across an election.
-    pub(crate) async fn catch_up(&self) -> Result<(), CommitError> {
+    pub async fn catch_up(&self) -> Result<(), CommitError> {
         /// How long to wait for a leader with a quorum.
         const LEADER_WITHIN: Duration = Duration::from_secs(5);
         /// The pause between attempts.
@@ -272,7 +272,7 @@ impl NodeStatusProbe {
 
     /// The leader's applied index; `None` if this node is the leader, or the leader does not
     /// respond.
-    pub(crate) async fn ask_leader(&self) -> Option<u64> {
+    pub async fn ask_leader(&self) -> Option<u64> {
         let status = self.cluster.status();
         let leader = status.leader.filter(|leader| *leader != status.node)?;
         let question = encode(StatusRequestKind::Applied { index: 0 });

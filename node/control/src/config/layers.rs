@@ -7,12 +7,12 @@ use std::path::Path;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use tollbook_base::suggest::nearest;
 use tollbook_gate::token::Token;
 use tollbook_upstream::text_files::plain;
 
 use super::former_names::{self, Spelling};
 use super::{Config, ConfigError, GivenValue, KEYS, Setting, ValueOrigin, keys};
-use crate::suggest::nearest;
 
 /// A configuration whose later layers override its earlier ones.
 #[derive(Clone, Debug, Default)]

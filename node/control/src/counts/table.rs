@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) const MINUTE_US: u64 = 60_000_000;
+pub const MINUTE_US: u64 = 60_000_000;
 const HOUR_US: u64 = 60 * MINUTE_US;
 const DAY_US: u64 = 24 * HOUR_US;
 pub(crate) const KEPT_US: u64 = 30 * DAY_US;
@@ -18,43 +18,43 @@ const ROWS_MAX: usize = 200_000;
 
 /// The fields that calls are grouped by. An empty name was absent, or dropped by the row limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct CountKey {
-    pub(crate) grant: String,
+pub struct CountKey {
+    pub grant: String,
     /// Empty in the counts that an earlier release has saved.
     #[serde(default)]
-    pub(crate) grant_id: String,
-    pub(crate) server: String,
-    pub(crate) tool: String,
-    pub(crate) rule: String,
+    pub grant_id: String,
+    pub server: String,
+    pub tool: String,
+    pub rule: String,
     /// `denied`, or the status of the outcome.
-    pub(crate) outcome: String,
+    pub outcome: String,
 }
 
 /// A call that has ended.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct CountedCall {
+pub struct CountedCall {
     /// The index of its intent record.
-    pub(crate) index: u64,
-    pub(crate) t: u64,
+    pub index: u64,
+    pub t: u64,
     #[serde(flatten)]
-    pub(crate) key: CountKey,
+    pub key: CountKey,
 }
 
 /// Aggregated statistics of the calls with one key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct CallSum {
-    pub(crate) count: u64,
-    pub(crate) first: u64,
-    pub(crate) last: u64,
+pub struct CallSum {
+    pub count: u64,
+    pub first: u64,
+    pub last: u64,
     /// The index of the newest call's intent record, and the cause of its outcome.
-    pub(crate) index: u64,
-    pub(crate) cause: Option<String>,
+    pub index: u64,
+    pub cause: Option<String>,
     /// A histogram of durations in microseconds, each rounded down by at most a fifth.
     durations: BTreeMap<u64, u64>,
 }
 
 impl CallSum {
-    pub(crate) fn add(&mut self, other: &Self) {
+    pub fn add(&mut self, other: &Self) {
         self.first = if self.count == 0 {
             other.first
         } else {
@@ -69,7 +69,7 @@ impl CallSum {
         }
     }
 
-    pub(crate) fn percentile(&self, percent: u64) -> Option<u64> {
+    pub fn percentile(&self, percent: u64) -> Option<u64> {
         let mut left = (self.durations.values().sum::<u64>() * percent).div_ceil(100);
         self.durations.iter().find_map(|(duration, count)| {
             left = left.saturating_sub(*count);
@@ -82,11 +82,11 @@ impl CallSum {
 type SpanRows = Vec<(CountKey, CallSum)>;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct CountTable {
+pub struct CountTable {
     minutes: BTreeMap<u64, SpanRows>,
     hours: BTreeMap<u64, SpanRows>,
     /// Counts before this time have been dropped.
-    pub(crate) since: u64,
+    pub since: u64,
 }
 
 fn add_row(rows: &mut SpanRows, key: &CountKey, sum: &CallSum) {
@@ -179,7 +179,7 @@ impl CountTable {
     }
 
     /// The rows that have a call at this time or later, each with the start of its minute or hour.
-    pub(crate) fn rows(&self, since: u64) -> impl Iterator<Item = (u64, &CountKey, &CallSum)> {
+    pub fn rows(&self, since: u64) -> impl Iterator<Item = (u64, &CountKey, &CallSum)> {
         let spans = [&self.hours, &self.minutes]
             .into_iter()
             .flat_map(move |spans| spans.range(since - since % HOUR_US..));

@@ -75,7 +75,7 @@ impl Dir {
     }
 
     /// Records the file that the node runs with. Blocks.
-    pub(crate) fn record_config_file(&self) -> Result<(), DirError> {
+    pub fn record_config_file(&self) -> Result<(), DirError> {
         let record = self.path(RECORD);
         match &self.config_file {
             ConfigFile::Given(Some(file)) => {

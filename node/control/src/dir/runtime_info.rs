@@ -19,7 +19,7 @@ impl Dir {
     }
 
     /// Replaces [`Dir::certificates`]. Blocks.
-    pub(crate) fn record_certificates<'a>(
+    pub fn record_certificates<'a>(
         &self,
         all: impl Iterator<Item = &'a [u8]>,
     ) -> Result<(), DirError> {
@@ -33,13 +33,13 @@ impl Dir {
     }
 
     /// When a backup was last made from this node, if that is known.
-    pub(crate) fn last_backup(&self) -> Option<Micros> {
+    pub fn last_backup(&self) -> Option<Micros> {
         let text = read_if_there(&self.path(LAST_BACKUP)).ok()??;
         text.trim().parse().ok().map(Micros)
     }
 
     /// Replaces [`Dir::last_backup`]. Blocks.
-    pub(crate) fn record_backup(&self, time: Micros) -> Result<(), DirError> {
+    pub fn record_backup(&self, time: Micros) -> Result<(), DirError> {
         let text = format!("{}\n", time.0);
         write_atomically(&self.path(LAST_BACKUP), text.as_bytes(), 0o644)
     }

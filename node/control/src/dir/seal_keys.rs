@@ -43,7 +43,7 @@ pub(crate) fn supplied_seal_keys(reference: &Reference) -> Result<Vec<Token>, Di
 impl ClusterKeys {
     /// Generates the cluster's keys. If `[seal] key` is set, that key is used, because the node
     /// reads no other key-encryption key.
-    pub(crate) fn for_first_node(config: &Config) -> Result<Self, DirError> {
+    pub fn for_first_node(config: &Config) -> Result<Self, DirError> {
         let mut keys = Self::generate(&config.cluster.origin)?;
         if let Some(Ok(reference)) = config.seal.key.as_deref().map(Reference::parse) {
             keys.seal = supplied_seal_keys(&reference)?.into_iter().next();

@@ -5,9 +5,9 @@ use std::io::{self, Write as _};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tollbook_audit::layout;
-use tollbook_gate::units::approximate_size;
+use tollbook_base::clock::Clock;
+use tollbook_base::units::approximate_size;
 use tollbook_state::Micros;
-use tollbook_upstream::clock::Clock;
 
 use super::{DAY_SECONDS, Diagnosis};
 use crate::config::Config;

@@ -4,7 +4,7 @@ use tollbook_gate::gateway::Gateway;
 
 use super::Diagnosis;
 use crate::client_certificates::stored_fault;
-use crate::oauth::broker;
+use crate::oauth_expiry::ConnectionExpiry;
 
 pub(super) fn check(gateway: &Gateway) -> Vec<Diagnosis> {
     let (now, mut found) = (gateway.clock.wall(), Vec::new());
@@ -14,7 +14,7 @@ pub(super) fn check(gateway: &Gateway) -> Vec<Diagnosis> {
     for server in servers {
         let expiry = gateway
             .replica
-            .read(|state| broker::expiry(state, &server.id));
+            .read(|state| ConnectionExpiry::of(state, &server.id));
         if let Some(expiry) = expiry.filter(|expiry| expiry.is_near(now)) {
             found.push(Diagnosis::warning("upstream", expiry.warning(&server.name)));
         }

@@ -7,10 +7,10 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 
+use tollbook_base::clock::Clock;
 use tollbook_gate::ingress::Tls;
 use tollbook_state::Micros;
 use tollbook_storage::{Paths, Rocks};
-use tollbook_upstream::clock::Clock;
 use tollbook_upstream::stdio::check_landlock;
 use tollbook_upstream::tls::utc;
 use tollbook_upstream::with_causes;

@@ -57,11 +57,7 @@ pub(super) async fn check(gateway: &Gateway) -> Vec<Diagnosis> {
 }
 
 /// Why this node cannot reach a server, and what to do; none if it can.
-pub(crate) async fn unreachable(
-    gateway: &Gateway,
-    name: &str,
-    upstream: &Upstream,
-) -> Option<String> {
+pub async fn unreachable(gateway: &Gateway, name: &str, upstream: &Upstream) -> Option<String> {
     let route = match Route::new(upstream) {
         Ok(route) => route,
         Err(error) => return Some(format!("server `{name}`: {}", with_causes(&error))),

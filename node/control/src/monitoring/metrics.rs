@@ -18,14 +18,14 @@ use tollbook_state::{ApprovalStatus, State};
 
 use super::{Senders, peers};
 use crate::audit_log::AuditLog;
-use crate::oauth::broker;
+use crate::oauth_expiry::ConnectionExpiry;
 use crate::version::{COMMIT, VERSION};
 
 /// Syncs faster than 2^7 µs share the first bucket.
 const SYNC_BUCKET_FIRST: usize = 7;
 
 /// The text of `/metrics`. Blocks.
-pub(crate) fn text(senders: &Senders) -> String {
+pub fn text(senders: &Senders) -> String {
     let (audit_log, mut scrape) = (&*senders.audit_log, Scrape::default());
     audit_log.gateway.scrape(&mut scrape);
     let unknown = senders.counts.lock().last_unknown;
@@ -59,7 +59,7 @@ fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
     scrape.count(&table::TOKENS_EXPIRING, &["role"], roles.len() as u64);
     let ends = state
         .connectors()
-        .filter_map(|one| broker::expiry(state, &one.server));
+        .filter_map(|one| ConnectionExpiry::of(state, &one.server));
     let near = ends.filter(|end| end.is_near(now)).count();
     scrape.count(&table::TOKENS_EXPIRING, &["oauth"], near as u64);
     scrape.count(&table::RECORDS, &[], state.head().map_or(0, Head::size));

@@ -20,7 +20,7 @@ pub(super) fn is_up(member: &Member) -> bool {
 }
 
 /// Runs until the node stops.
-pub(crate) async fn watch(gateway: Arc<Gateway>) {
+pub async fn watch(gateway: Arc<Gateway>) {
     // For how many checks each member has been silent. A new leader starts from zero.
     let mut silent: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut had_quorum = None;

@@ -20,15 +20,15 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// The handles that sending needs.
 #[derive(Debug)]
-pub(crate) struct Senders {
-    pub(crate) audit_log: Arc<AuditLog>,
-    pub(crate) counts: Arc<Mutex<Counts>>,
-    pub(crate) vault: Arc<Vault>,
-    pub(crate) client: ReceiverClient,
+pub struct Senders {
+    pub audit_log: Arc<AuditLog>,
+    pub counts: Arc<Mutex<Counts>>,
+    pub vault: Arc<Vault>,
+    pub client: ReceiverClient,
     /// For the headers of the trace collector.
-    pub(crate) secrets: Secrets,
+    pub secrets: Secrets,
     /// Held while a witness's signature is added to a checkpoint's file.
-    pub(crate) attaching: Mutex<()>,
+    pub attaching: Mutex<()>,
 }
 
 /// Exponential backoff between attempts.
@@ -48,7 +48,7 @@ impl Senders {
     }
 
     /// The current value of a destination's credential, if it has one.
-    pub(crate) fn credential(
+    pub fn credential(
         &self,
         settings: &DestinationSettings,
     ) -> Result<Option<SecretValue>, DeliveryError> {
@@ -68,7 +68,7 @@ impl Senders {
         }
     }
 
-    pub(crate) async fn notify(
+    pub async fn notify(
         &self,
         settings: &DestinationSettings,
         notification: &Notification,

@@ -23,7 +23,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const PATH: &str = "/v1/traces";
 
 /// Runs until the node has ended, if traces are on.
-pub(crate) async fn run(senders: Arc<Senders>) {
+pub async fn run(senders: Arc<Senders>) {
     let Some(queue) = senders.audit_log.gateway.traces() else {
         return;
     };

@@ -18,7 +18,7 @@ use crate::vault::{RotateError, Vault};
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// Encrypts plaintext day keys while this node is the leader. Runs until the node stops.
-pub(crate) async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
+pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
     let (health, mut has_warned) = (&gateway.health, false);
     loop {
         let sealing = Box::pin(seal_all(&vault, &gateway.members));
@@ -37,7 +37,7 @@ pub(crate) async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
 
 /// Encrypts all plaintext day keys, creating the payload secret if needed. Several nodes may do
 /// this concurrently.
-pub(crate) async fn seal_all(vault: &Vault, members: &Members) -> Result<(), RotateError> {
+pub async fn seal_all(vault: &Vault, members: &Members) -> Result<(), RotateError> {
     let replica = vault.replica();
     let next = |state: &State| Vec::from_iter(state.plain_day_keys().take(limits::DAY_KEYS_PUT));
     while replica.read(State::version) >= SEALED_DAY_KEYS

@@ -16,7 +16,8 @@ use crate::version::SOFTWARE;
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// Sets up payload capture at startup.
-pub(crate) struct CaptureSetup {
+#[derive(Debug)]
+pub struct CaptureSetup {
     vault: Arc<Vault>,
     gateway: Arc<Gateway>,
     /// This node has just created the cluster.
@@ -27,7 +28,7 @@ pub(crate) struct CaptureSetup {
 
 impl CaptureSetup {
     /// Call it once the node's start is recorded, and before the cluster's version is raised.
-    pub(crate) fn new(vault: &Arc<Vault>, gateway: &Arc<Gateway>, config: &Config) -> Self {
+    pub fn new(vault: &Arc<Vault>, gateway: &Arc<Gateway>, config: &Config) -> Self {
         Self {
             vault: Arc::clone(vault),
             gateway: Arc::clone(gateway),
@@ -38,7 +39,7 @@ impl CaptureSetup {
 
     /// Sets up a single-node cluster before the node announces itself. A cluster with several
     /// members is left to [`Self::watch`], because startup must not wait for them.
-    pub(crate) async fn begin(&self) {
+    pub async fn begin(&self) {
         if self.gateway.members.status().members.len() == 1
             && let Err(error) = self.step().await
         {
@@ -47,7 +48,7 @@ impl CaptureSetup {
     }
 
     /// Sets up capture and encrypts day keys, until the node stops.
-    pub(crate) async fn watch(self) {
+    pub async fn watch(self) {
         let sealing = day_key_encryption::watch(Arc::clone(&self.vault), Arc::clone(&self.gateway));
         tokio::join!(Box::pin(self.wait_for_secret()), sealing);
     }

@@ -18,11 +18,11 @@ use crate::identity::Identity;
 
 /// The first byte of a peer's request. Intent indexes follow (u64, little endian), and the response
 /// is their rows.
-pub(crate) const ASK: u8 = 6;
+pub const ASK: u8 = 6;
 const EXPIRE_EVERY: Duration = Duration::from_secs(60);
 
 /// The legacy node-local store of arguments for replay.
-pub(crate) struct LegacyArgumentStore {
+pub struct LegacyArgumentStore {
     identity: Arc<Identity>,
     /// Loaded on first use, so that startup does not wait for them.
     files: Mutex<Option<LegacyArgumentFiles>>,
@@ -43,7 +43,7 @@ pub(super) fn unseal(key: &DayKey, call: CallId, sealed: &[u8]) -> Option<String
 }
 
 impl LegacyArgumentStore {
-    pub(crate) fn new(identity: Arc<Identity>) -> Arc<Self> {
+    pub fn new(identity: Arc<Identity>) -> Arc<Self> {
         Arc::new(Self {
             identity,
             files: Mutex::default(),
@@ -69,7 +69,7 @@ impl LegacyArgumentStore {
     }
 
     /// Deletes the files as they expire, until none is left or the node stops.
-    pub(crate) async fn expire(self: Arc<Self>, gateway: Arc<Gateway>) {
+    pub async fn expire(self: Arc<Self>, gateway: Arc<Gateway>) {
         loop {
             let kept = Arc::clone(&self);
             let is_empty =
@@ -81,7 +81,7 @@ impl LegacyArgumentStore {
     }
 
     /// The handler for requests from the node that runs a replay.
-    pub(crate) fn hook(self: Arc<Self>) -> PeerRequestHandler {
+    pub fn hook(self: Arc<Self>) -> PeerRequestHandler {
         Arc::new(move |_from, message| {
             let kept = Arc::clone(&self);
             let wanted: Vec<_> = message

@@ -57,7 +57,7 @@ pub struct ShadowChange {
 }
 
 /// Reads the audit log from the shadow's own record on, or from `since` if that is later. Blocks.
-pub(crate) fn compare(
+pub fn compare(
     audit_log: &AuditLog,
     (shadow, compiled): (&ShadowPolicy, &Policy),
     since: Micros,

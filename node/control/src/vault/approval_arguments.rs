@@ -23,7 +23,7 @@ impl Sealer for Vault {
 }
 
 impl Vault {
-    pub(crate) fn open_parts(&self, request: &ApprovalRequest) -> Result<Vec<String>, VaultError> {
+    pub fn open_parts(&self, request: &ApprovalRequest) -> Result<Vec<String>, VaultError> {
         let (row, _) = self.sealing()?;
         let parts = (0..).zip(&request.parts).map(|(part, sealed)| {
             let key = self.unwrapped(&row, sealed_by(sealed).unwrap_or_default())?;

@@ -168,6 +168,6 @@ impl SealKeys {
 }
 
 /// The wrapping key that a token holds.
-pub(crate) fn by(token: &Token) -> WrappingKey {
+pub fn by(token: &Token) -> WrappingKey {
     WrappingKey::new(token.id(), token.key())
 }

@@ -27,9 +27,9 @@ pub(super) struct SecretCache {
 
 /// The gateway's access to the payload secret.
 #[derive(Debug)]
-pub(crate) struct VaultSecrets {
-    pub(crate) vault: Arc<Vault>,
-    pub(crate) members: Members,
+pub struct VaultSecrets {
+    pub vault: Arc<Vault>,
+    pub members: Members,
 }
 
 impl PayloadSecrets for VaultSecrets {
@@ -50,7 +50,7 @@ impl PayloadSecrets for VaultSecrets {
 }
 
 /// The secret that a decrypted credential holds.
-pub(crate) fn read_secret(generation: u32, value: &[u8]) -> Option<PayloadSecret> {
+pub fn read_secret(generation: u32, value: &[u8]) -> Option<PayloadSecret> {
     let key = Zeroizing::new(value.try_into().ok()?);
     Some(PayloadSecret { generation, key })
 }
@@ -80,11 +80,7 @@ impl Vault {
 
     /// Creates the data key and the payload secret where they are missing. Returns the newest
     /// generation.
-    pub(crate) async fn begin_payloads(
-        &self,
-        members: &Members,
-        actor: &str,
-    ) -> Result<u32, RotateError> {
+    pub async fn begin_payloads(&self, members: &Members, actor: &str) -> Result<u32, RotateError> {
         let _alone = self.payload_secrets.creating.lock().await;
         if let Some(generation) = self.replica.read(State::payload_generation) {
             return Ok(generation);
@@ -110,7 +106,7 @@ impl Vault {
     }
 
     /// Starts a new generation, if there is one, so that leaked keys decrypt no later payload.
-    pub(crate) async fn renew_payload_secret(&self, actor: &str) -> Result<(), RotateError> {
+    pub async fn renew_payload_secret(&self, actor: &str) -> Result<(), RotateError> {
         if let Some(generation) = self.replica.read(State::payload_generation) {
             self.put_payload_secret(generation.saturating_add(1), actor)
                 .await?;

@@ -24,7 +24,7 @@ pub(super) struct SealPlugin(pub(super) PathBuf);
 
 /// Why the plugin returned no usable output.
 #[derive(Debug, Error)]
-pub(crate) enum SealPluginError {
+pub enum SealPluginError {
     #[error("`[seal] program` ended with {status}; its output is in this node's process log")]
     Failed { status: ExitStatus },
     #[error("`[seal] program` did not finish within 10 s and was killed")]

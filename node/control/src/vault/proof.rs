@@ -20,7 +20,7 @@ use super::{RotateError, Vault};
 use crate::cluster::rpc::marked;
 
 /// The first byte of key challenges, which selects their handler.
-pub(crate) const ASK: u8 = 5;
+pub const ASK: u8 = 5;
 const VERSION: u32 = 1;
 /// The timeout for a member to write a small file and respond.
 const PROOF_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ struct KeyProof {
 }
 
 /// The handler for other members' key challenges.
-pub(crate) fn hook(vault: Arc<Vault>) -> PeerRequestHandler {
+pub fn hook(vault: Arc<Vault>) -> PeerRequestHandler {
     Arc::new(move |_from, message| {
         let vault = Arc::clone(&vault);
         Box::pin(async move {

@@ -23,7 +23,7 @@ use crate::dir::DirError;
 
 /// Why a key was not created or rotated.
 #[derive(Debug, Error)]
-pub(crate) enum RotateError {
+pub enum RotateError {
     #[error(
         "the key rotation was not confirmed and may or may not have happened; see `tollbook seal \
          status`"
@@ -67,7 +67,7 @@ pub(super) const fn recovery_place(vault: VaultId) -> SealContext {
 
 /// Activates a new data key, or the first one. With `leaked`, no current key may give access to the
 /// new one, so the key-encryption key and the recovery key are replaced too.
-pub(crate) async fn rotate(
+pub async fn rotate(
     vault: &Vault,
     members: &Members,
     actor: String,
@@ -105,14 +105,14 @@ pub(crate) async fn rotate(
     is_put.then_some(next).ok_or(RotateError::Busy)
 }
 
-pub(crate) fn new_id() -> Result<VaultId, VaultError> {
+pub fn new_id() -> Result<VaultId, VaultError> {
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|_| VaultError::Random)?;
     Ok(VaultId(id))
 }
 
 /// Builds the command that activates a data key.
-pub(crate) fn key_put(
+pub fn key_put(
     actor: String,
     (vault, key, wrapped): (VaultId, &DataKey, Vec<u8>),
     recovery: &Token,
@@ -133,7 +133,7 @@ pub(crate) fn key_put(
 
 impl Vault {
     /// The recovery key, which unwraps the data key without a key-encryption key.
-    pub(crate) fn recovery_key(&self) -> Result<String, VaultError> {
+    pub fn recovery_key(&self) -> Result<String, VaultError> {
         let row = self.replica.read(|state| state.vault().cloned());
         let (_, recovery) = self.former(&row.ok_or(VaultError::Closed)?)?;
         Ok(recovery.expose().to_owned())
@@ -219,7 +219,7 @@ type UndecryptableValues = HashSet<(CredentialId, u64)>;
 
 /// On the leader, re-encrypts all values with the newest data key, and then removes the previous
 /// key. Runs until the node stops.
-pub(crate) async fn reencrypt_after_rotation(vault: Arc<Vault>, gateway: Arc<Gateway>) {
+pub async fn reencrypt_after_rotation(vault: Arc<Vault>, gateway: Arc<Gateway>) {
     let mut damaged = UndecryptableValues::new();
     loop {
         let is_changing = gateway

@@ -22,7 +22,7 @@ const TRIES: usize = 3;
 
 /// The gateway's access to the signing keys.
 #[derive(Debug)]
-pub(crate) struct VaultSigningKeys {
+pub struct VaultSigningKeys {
     vault: Arc<Vault>,
     members: Members,
     parsed: Mutex<BTreeMap<CredentialId, Arc<JwsKey>>>,
@@ -30,7 +30,7 @@ pub(crate) struct VaultSigningKeys {
 }
 
 impl VaultSigningKeys {
-    pub(crate) fn new(vault: Arc<Vault>, members: Members) -> Self {
+    pub fn new(vault: Arc<Vault>, members: Members) -> Self {
         Self {
             vault,
             members,
@@ -80,7 +80,7 @@ impl SigningKeyStore for VaultSigningKeys {
 
 impl Vault {
     /// Stores a new key that signs from this time on, unless there is one.
-    pub(crate) async fn add_signing_key(
+    pub async fn add_signing_key(
         &self,
         members: &Members,
         actor: &str,

@@ -15,9 +15,9 @@ use serde_json::json;
 use url::Url;
 use uuid::Uuid;
 
+use tollbook_base::clock::Moment;
 use tollbook_state::command::DeliveryPosition;
 use tollbook_upstream::Target;
-use tollbook_upstream::clock::Moment;
 
 use super::cookies::CookieJar;
 use crate::delivery::{DeliveryError, ReceiverClient, confidential_target, secret_header};

@@ -19,8 +19,8 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use url::{Host, Url};
 
+use tollbook_base::clock::{Clock, Moment};
 use tollbook_state::command::DeliveryPosition;
-use tollbook_upstream::clock::{Clock, Moment};
 use tollbook_upstream::tls::ClientIdentity;
 
 use crate::delivery::{

@@ -8,10 +8,10 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use sha2::{Digest as _, Sha256};
 
+use tollbook_base::clock::Moment;
 use tollbook_mcp::headers::INVALID_PARAMS;
 use tollbook_mcp::{Era, JsonReply, reply, sse};
 use tollbook_policy::{MethodDecision, Policy};
-use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::{AcceptedFormats, EVENTS};
 
 use crate::answer::refusal::{Refusal, RequesterInfo};

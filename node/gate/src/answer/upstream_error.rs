@@ -5,9 +5,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
+use tollbook_base::units::{write_duration, write_size};
 use tollbook_state::command::Status;
-
-use crate::units::{write_duration, write_size};
 
 /// HTTP 429, Too Many Requests.
 const TOO_MANY: u16 = 429;

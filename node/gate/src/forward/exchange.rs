@@ -15,19 +15,19 @@ use http::response::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::decode::negotiated;
+use tollbook_base::clock::Moment;
 use tollbook_mcp::inspect::RpcResponse;
 use tollbook_mcp::{Era, Id, reply};
 use tollbook_policy::{MethodDecision, Policy};
 use tollbook_state::State;
 use tollbook_state::command::Status;
-use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::{
-    AcceptedFormats, BOTH_FORMS, EVENTS, PROTOCOL_VERSION, is_event_stream,
+    self, AcceptedFormats, BOTH_FORMS, EVENTS, PROTOCOL_VERSION, is_event_stream,
 };
 use tollbook_upstream::routes::Route;
-use tollbook_upstream::{NotSent, Outgoing, ReplyBody, ResponseReadError, headers, with_causes};
+use tollbook_upstream::{NotSent, Outgoing, ReplyBody, ResponseReadError, with_causes};
 
-pub(super) use self::decode::negotiated;
 use self::decode::{encoding, without_mark};
 use self::sent::SentParts;
 use super::classify::ClassifiedResponse;

@@ -7,13 +7,13 @@ use std::time::Duration;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 
+use tollbook_base::clock::Moment;
 use tollbook_mcp::inspect::{RpcResponse, ServerMessage, inspect};
 use tollbook_mcp::methods::{LISTEN, is_task_notification};
 use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, frame, without_comments};
 use tollbook_mcp::{Id, reply};
 use tollbook_state::command::Status;
 use tollbook_upstream::ReplyBody;
-use tollbook_upstream::clock::Moment;
 
 use super::classify::{ClassifiedResponse, as_event, classify_buffered, classify_ending};
 use super::exchange::{Exchange, ReceivedResponse, ReplyHead};

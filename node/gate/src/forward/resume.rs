@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tollbook_upstream::clock::Moment;
+use tollbook_base::clock::Moment;
 
 use super::exchange::Exchange;
 use crate::record::ledger::Admitted;

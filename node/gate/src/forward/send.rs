@@ -6,11 +6,11 @@ use std::time::Duration;
 use http::header::AUTHORIZATION;
 use uuid::Uuid;
 
+use tollbook_base::clock::Moment;
 use tollbook_policy::{MethodDecision, Policy};
 use tollbook_state::GATEWAY_ACTOR;
 use tollbook_state::command::CallId;
 use tollbook_upstream::assertion::Assertion;
-use tollbook_upstream::clock::Moment;
 use tollbook_upstream::routes::{InFlightRequest, Route, RouteError};
 use tollbook_upstream::secret::{SentCredentials, StoredCredential};
 use tollbook_upstream::stdio::ServerRequestFilter;

@@ -4,12 +4,12 @@
 use bytes::Bytes;
 use http_body_util::BodyExt;
 
+use tollbook_base::clock::Moment;
 use tollbook_mcp::Era;
 use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
 use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::sse::{Event, Splitter, SseError, escape_extra_line_breaks};
 use tollbook_upstream::ReplyBody;
-use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::AcceptedFormats;
 
 use super::classify::{MISMATCHED_RESPONSE, what};

@@ -9,7 +9,7 @@ use http::header::{HOST, HeaderName, ORIGIN};
 use http::request::Parts;
 use parking_lot::Mutex;
 
-use tollbook_upstream::clock::Moment;
+use tollbook_base::clock::Moment;
 
 use super::IngressSettings;
 use crate::answer::refusal::Refusal;
@@ -105,7 +105,7 @@ mod tests {
     use http::Request;
 
     use super::*;
-    use tollbook_upstream::clock::Clock;
+    use tollbook_base::clock::Clock;
 
     fn told(refusal: &Refusal, request: http::request::Builder) -> String {
         let (head, ()) = request.body(()).unwrap().into_parts();

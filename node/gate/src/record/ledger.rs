@@ -13,13 +13,13 @@ use std::sync::Arc;
 
 use tokio_util::task::TaskTracker;
 
+use tollbook_base::clock::{Clock, Moment};
 use tollbook_raft::Replica;
 use tollbook_state::command::{
     CallId, Cause, Command, EVIDENCE, GrantId, HANDLES, Handle, List, NotCaptured, PolicyDigest,
     SenderCommand, Status, UsedProof,
 };
 use tollbook_state::{AdmittedCall, CommandResult, DeniedBy, ElementResult, Unauthorised};
-use tollbook_upstream::clock::{Clock, Moment};
 use tollbook_upstream::secret::SentCredentials;
 
 use crate::answer::denial;

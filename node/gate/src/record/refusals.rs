@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use tollbook_base::clock::Moment;
 use tollbook_state::command::{GrantId, RejectionCounts};
-use tollbook_upstream::clock::Moment;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::limits::Limits;
@@ -177,7 +177,7 @@ pub(crate) const REFUSALS_COMMITTED_EVERY: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollbook_upstream::clock::Clock;
+    use tollbook_base::clock::Clock;
 
     fn refusals() -> (Refusals, Moment) {
         let limits = Limits {

@@ -10,12 +10,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use tollbook_base::clock::Moment;
 use tollbook_export::metrics::{Scrape, table};
 use tollbook_mcp::Era;
 use tollbook_mcp::search::ToolWords;
 use tollbook_state::State;
 use tollbook_state::command::{GrantId, ServerId};
-use tollbook_upstream::clock::Moment;
 
 /// How long a list is served from the cache without a refresh.
 pub(crate) const LIST_FRESH_FOR: Duration = Duration::from_secs(30);

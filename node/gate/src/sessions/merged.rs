@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use tokio::sync::{OnceCell, mpsc};
 use tokio_util::sync::CancellationToken;
 
+use tollbook_base::clock::Moment;
 use tollbook_state::command::GrantId;
-use tollbook_upstream::clock::Moment;
 
 use crate::grants::GrantPart;
 use crate::sessions::session::Session;

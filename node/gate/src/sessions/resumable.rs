@@ -13,9 +13,9 @@ use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use tollbook_base::clock::Moment;
 use tollbook_mcp::Id;
 use tollbook_state::command::{CallId, GrantId, Status};
-use tollbook_upstream::clock::Moment;
 
 use crate::answer::position::Position;
 use crate::commitments::Committer;

@@ -7,8 +7,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use tollbook_base::clock::{Clock, Moment};
+
 use super::{Connection, PoolLimits, PoolShared};
-use crate::clock::{Clock, Moment};
 use crate::{ConnectFailure, NotSent, within};
 
 /// The consecutive failures after which connections back off, with the first and the longest pause.

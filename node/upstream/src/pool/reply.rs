@@ -10,9 +10,10 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tokio_util::task::TaskTracker;
 
+use tollbook_base::clock::{Clock, Moment};
+
 use super::Lease;
 use super::filter::{BodyFilter, FilteredBody};
-use crate::clock::{Clock, Moment};
 use crate::{ResponseReadError, within};
 
 /// The most memory that is preallocated for a body.

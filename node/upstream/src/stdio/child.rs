@@ -23,19 +23,17 @@ use tokio_util::codec::{AnyDelimiterCodec, AnyDelimiterCodecError, FramedRead};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use tollbook_base::clock::{Clock, Moment};
 use tollbook_mcp::{Era, Id, sse};
 
 use super::faults::StdioFaults;
 use super::routing::{LineRoute, OPEN_MAX, RegisteredRequest, Routing, StdioMessage};
 use super::transport::InputChannel;
 use super::{ProcessOwner, ServerRequestFilter};
-use crate::clock::{Clock, Moment};
-use crate::headers::JSON;
-use crate::headers::SESSION_ID;
+use crate::headers::{JSON, SESSION_ID};
 use crate::mask::SecretMask;
-use crate::pool;
 use crate::secret::SentCredentials;
-use crate::{NotSent, ReplyBody, ResponseReadError, within};
+use crate::{NotSent, ReplyBody, ResponseReadError, pool, within};
 
 /// How long a process gets to exit after its stdin is closed, before it is sent `SIGTERM`.
 const ENDS_WITHIN: Duration = Duration::from_secs(1);

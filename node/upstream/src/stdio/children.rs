@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use tollbook_base::clock::{Clock, Moment};
 use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::{Era, Version};
 use tollbook_state::command::ServerId;
@@ -29,7 +30,6 @@ use super::legacy_sse::Events;
 use super::sandbox::shared_folder;
 use super::transport::{InputChannel, SseMessageEndpoint};
 use super::{ProcessOwner, ServerRequestFilter, StdioFailure, StdioServer};
-use crate::clock::{Clock, Moment};
 use crate::headers::{PROTOCOL_VERSION, SESSION_ID};
 use crate::mask::SecretMask;
 use crate::secret::{Reference, SecretError, SecretValue, Secrets, SentCredentials};

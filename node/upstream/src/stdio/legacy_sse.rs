@@ -9,13 +9,12 @@ use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt as _;
 
+use tollbook_base::clock::{Clock, Moment};
 use tollbook_mcp::sse::{Event, Splitter};
 use tollbook_state::command::GrantId;
 
 use super::child::Child;
-use crate::clock::{Clock, Moment};
-use crate::headers::JSON;
-use crate::headers::{add_fixed, is_event_stream};
+use crate::headers::{JSON, add_fixed, is_event_stream};
 use crate::secret::{FixedHeader, SecretValue, Secrets};
 use crate::{NotSent, Outgoing, Pool, ReplyBody, Target, within};
 

@@ -11,7 +11,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::clock::{Clock, Moment};
+use tollbook_base::clock::{Clock, Moment};
+
 use crate::{NotSent, Outgoing, Pool, Target, within};
 
 /// The most lines that are queued for a server's stdin.

@@ -2,8 +2,9 @@
 
 use tokio::io::AsyncWriteExt as _;
 
+use tollbook_base::clock::Clock;
+
 use super::{Bench, OK, SHORT, read_request};
-use crate::clock::Clock;
 use crate::secret::{Reference, Secrets};
 use crate::{ConnectFailure, ConnectRules, NotSent, PoolLimits, Target};
 

@@ -18,8 +18,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
+use tollbook_base::clock::{Clock, Moment};
+
 use super::{NotSent, Outgoing, Pool, PoolLimits, ResponseReadError, SentRequest, Target};
-use crate::clock::{Clock, Moment};
 use crate::tls::tls_config;
 
 /// Long enough for anything that should happen.

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::joined;
+use crate::audit::text;
 use crate::command::{CredentialId, GrantId, Micros, ServerId, SignInId, TokenHash, TokenPair};
-use crate::text;
 use crate::times::micros;
 
 /// The name of the credential that holds a user's tokens from the identity provider.

@@ -7,11 +7,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
-use super::{UserKey, may_be_same_user};
+use super::names::{UserKey, may_be_same_user};
 use crate::State;
-use crate::audit_log::Entry;
+use crate::audit::entry::Entry;
+use crate::audit::evidence::day_of;
 use crate::command::{GrantHistory, GrantId, Subject, USER_IDS, User, UserId};
-use crate::evidence::day_of;
 use crate::rows::Row;
 
 /// The rows, and their indexes.
@@ -216,7 +216,7 @@ impl State {
     }
 
     /// The name must be free.
-    pub(super) fn give_name(&mut self, entry: &mut Entry, id: UserId, name: &str) {
+    pub(crate) fn give_name(&mut self, entry: &mut Entry, id: UserId, name: &str) {
         // A request that raced with a rename can still carry the name of its former holder.
         if !self.users_ever_named(name).is_empty() {
             self.end_uses_of_name(entry, name);
@@ -252,7 +252,7 @@ impl State {
         self.store_grant_history(entry, id, user);
     }
 
-    pub(super) fn store_grant_history(
+    pub(crate) fn store_grant_history(
         &mut self,
         entry: &mut Entry,
         id: GrantId,

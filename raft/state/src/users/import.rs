@@ -6,11 +6,11 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::UserKey;
+use super::names::UserKey;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
-use crate::audit_log::Entry;
+use crate::audit::entry::Entry;
+use crate::audit::evidence::day_of;
 use crate::command::{GrantHistory, GrantId, SsoUser, User};
-use crate::evidence::day_of;
 use crate::rows::Row;
 use crate::{State, limits};
 
@@ -50,7 +50,7 @@ impl State {
         }
     }
 
-    pub(super) fn import_users(
+    pub(crate) fn import_users(
         &mut self,
         entry: &mut Entry,
         users: Vec<User>,
@@ -97,7 +97,7 @@ impl State {
 
     /// A grant that the audit log did not explain goes to the only user who has had its owner's
     /// name. Otherwise its user stays unknown, and every legal hold covers it.
-    pub(super) fn finish_user_import(&mut self, entry: &mut Entry) {
+    pub(crate) fn finish_user_import(&mut self, entry: &mut Entry) {
         let unknown = self
             .grants()
             .filter(|it| self.grant_history(&it.id).is_none());

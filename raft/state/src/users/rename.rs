@@ -3,9 +3,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::UserKey;
+use super::names::UserKey;
 use crate::apply_helpers::{CommandStepResult, within};
-use crate::audit_log::Entry;
+use crate::audit::entry::Entry;
 use crate::command::{Account, USER_IDS};
 use crate::effects::CommandResult;
 use crate::rows::Grant;

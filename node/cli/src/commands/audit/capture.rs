@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use http::Method;
 
-use tollbook_control::admin::api::{CaptureChange, CaptureStatus};
-use tollbook_gate::units::{read_duration, read_size, write_duration, write_size};
+use tollbook_api::{CaptureChange, CaptureStatus};
+use tollbook_base::units::{read_duration, read_size, write_duration, write_size};
 
 use super::proof::failure;
 use crate::commands::{Exit, Failure, NodeArgs, Output, out};

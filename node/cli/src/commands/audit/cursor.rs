@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-use tollbook_control::admin::api::HealthReport;
+use tollbook_api::HealthReport;
 
 use crate::commands::{Failure, warn};
 

@@ -10,6 +10,7 @@ use clap::{ArgGroup, Args};
 use http::Method;
 use serde::Deserialize;
 
+use tollbook_api::{CommitmentOpening, Erased, Erasure, OpeningOf};
 use tollbook_audit::commitment::{DELIVERED, REPLY};
 use tollbook_audit::dir::{self, ProveError, RecordToProve};
 use tollbook_audit::disclosure::{Disclosure, DisclosureError};
@@ -17,7 +18,6 @@ use tollbook_audit::evidence::{EvidenceQuery, TimeInput, day_of};
 use tollbook_audit::proof::Proof;
 use tollbook_audit::read::RecordView;
 use tollbook_audit::{Micros, unhex};
-use tollbook_control::admin::api::{CommitmentOpening, Erased, Erasure, OpeningOf};
 
 use super::proof::{failure, not_proved};
 use crate::commands::{Exit, Failure, NodeArgs, Output, out, warn};

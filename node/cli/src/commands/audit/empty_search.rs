@@ -2,8 +2,8 @@
 
 use tollbook_audit::Micros;
 use tollbook_audit::read::RecordKind;
-use tollbook_control::suggest::nearest;
-use tollbook_control::times::time;
+use tollbook_base::suggest::nearest;
+use tollbook_base::times::time;
 
 use crate::client::AdminClient;
 use crate::commands::{note, warn};

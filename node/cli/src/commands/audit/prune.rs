@@ -3,8 +3,8 @@
 use clap::Args;
 use http::Method;
 
+use tollbook_api::{Prunable, Pruning};
 use tollbook_audit::evidence::TimeInput;
-use tollbook_control::admin::api::{Prunable, Pruning};
 
 use super::proof::failure;
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out};

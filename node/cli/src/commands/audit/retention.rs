@@ -3,11 +3,11 @@
 use clap::{Args, Subcommand};
 use http::Method;
 
+use tollbook_api::{HoldConfig, RetentionSetting};
 use tollbook_audit::Micros;
 use tollbook_audit::evidence::EvidenceQuery;
-use tollbook_control::admin::api::{HoldConfig, RetentionSetting};
-use tollbook_control::times::time;
-use tollbook_gate::units::read_duration;
+use tollbook_base::times::time;
+use tollbook_base::units::read_duration;
 
 use super::proof::failure;
 use crate::commands::destination::done;

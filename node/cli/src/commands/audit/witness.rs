@@ -8,7 +8,7 @@ use thiserror::Error;
 use url::Url;
 
 use tollbook_audit::dir::WitnessError;
-use tollbook_control::witness;
+use tollbook_daemon::witness;
 use tollbook_export::witness::{CosignatureError, WitnessExchange, submission_url};
 use tollbook_gate::listen::bind;
 

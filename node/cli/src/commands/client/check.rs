@@ -10,16 +10,16 @@ use serde::Serialize;
 use url::Url;
 use zeroize::Zeroizing;
 
+use tollbook_api::{Finding, Severity};
 use tollbook_authoring::classify::ToolClass::{Destroy, Execute, Money, Secret};
 use tollbook_authoring::library::LibraryEntry;
+use tollbook_base::text::plural;
 use tollbook_clients::limits::JSON_BYTES_MAX;
 use tollbook_clients::{CheckContext, Client, ClientFinding, ClientRisk, ReadError, read};
-use tollbook_control::admin::api::{Finding, Severity};
 use tollbook_upstream::text_files::plain;
 
 use super::{harmless, locate};
 use crate::commands::{Exit, Failure, OutputForm, note, out, sarif};
-use crate::text::plural;
 
 /// Tools that a finding names for each class.
 const TOOLS_SHOWN: usize = 3;

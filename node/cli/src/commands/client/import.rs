@@ -14,11 +14,11 @@ use http::Method;
 use serde::Serialize;
 use url::Url;
 
-use tollbook_clients::{Client as Kind, Import, ImportAction, Move, ReadError, files, read};
-use tollbook_control::admin::api::{
-    self, CredentialSet, CredentialValue, GrantMade, GrantNew, GrantServerNew, HeaderReference,
-    ServerNew, Transport,
+use tollbook_api::{
+    self as api, CredentialSet, CredentialValue, GrantMade, GrantNew, GrantServerNew,
+    HeaderReference, ServerNew, Transport,
 };
+use tollbook_clients::{Client as Kind, Import, ImportAction, Move, ReadError, files, read};
 use tollbook_control::dir::write_atomically;
 use tollbook_state::UserKey;
 

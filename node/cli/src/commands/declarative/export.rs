@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use tollbook_control::admin::api::{Configuration, ExportedConfiguration};
+use tollbook_api::{Configuration, ExportedConfiguration};
 
 use super::yaml;
 use crate::commands::run::failure;

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use tollbook_control::admin::api::{Configuration, Finding, Severity};
+use tollbook_api::{Configuration, Finding, Severity};
 use tollbook_upstream::text_files::plain;
 
 use super::lint;

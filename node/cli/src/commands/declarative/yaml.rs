@@ -13,7 +13,7 @@ use serde_saphyr::{
     UserMessageFormatter, from_str_multiple_with_options,
 };
 
-use tollbook_control::admin::api::Configuration;
+use tollbook_api::Configuration;
 
 use super::outline::YamlOutline;
 

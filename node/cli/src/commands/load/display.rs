@@ -2,10 +2,11 @@
 
 use std::io::{IsTerminal as _, Write as _, stderr};
 
+use tollbook_load::compare::Comparison;
+use tollbook_load::report::{EndpointResults, LoadReport, LoadSummary};
+use tollbook_load::{LoadProgress, show};
+
 use crate::commands::{Failure, Output, note, out};
-use crate::load::compare::Comparison;
-use crate::load::report::{EndpointResults, LoadReport, LoadSummary};
-use crate::load::{LoadProgress, show};
 
 /// The number of progress lines in a run when stderr is not a terminal.
 const NEWS_LINES: f64 = 10.0;

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use tollbook_base::text::shown;
+use tollbook_base::units;
 use tollbook_control::dir::read_value;
 use tollbook_gate::token::{self, TokenClass};
-use tollbook_gate::units;
+use tollbook_load::BearerHeader;
 use tollbook_mcp::Version;
 use tollbook_upstream::text_files::plain;
 
 use crate::commands::Failure;
-use crate::load::BearerHeader;
-use crate::text::shown;
 
 /// The largest value of `--size`.
 const REQUEST_BYTES_MAX: usize = 64 << 20;

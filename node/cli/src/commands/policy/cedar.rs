@@ -9,12 +9,12 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use tollbook_authoring::cedar::{self, ExportOptions, ImportOptions, TranslationNote};
+use tollbook_base::text::plural;
 
 use super::call::text_of;
 use super::generated::{read_tools, unusable};
 use super::{api_all, read_text};
 use crate::commands::{Exit, Failure, Output, findings, note, out, warn};
-use crate::text::plural;
 
 #[derive(Args, Debug)]
 struct CedarArgs {

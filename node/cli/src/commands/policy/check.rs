@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 
+use tollbook_api::{Finding, Severity};
 use tollbook_audit::hex;
-use tollbook_control::admin::api::{Finding, Severity};
+use tollbook_base::text::plural;
 use tollbook_policy::{check_among, codes, load};
 
 use super::{api_all, read_bytes};
 use crate::commands::{Exit, Failure, OutputForm, findings, note, out, sarif};
-use crate::text::plural;
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct PolicyCheckArgs {

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 
+use tollbook_api as api;
 use tollbook_audit::hex;
-use tollbook_control::admin::api;
+use tollbook_base::text::plural;
 use tollbook_control::config::is_name;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Change, Direction};
@@ -14,7 +15,6 @@ use tollbook_policy::{Change, Direction};
 use super::call::{ALLOW, CallEvaluation, OfflineCall, OfflineEvaluator, each_call, no_calls};
 use crate::client::ClientError;
 use crate::commands::{Exit, Failure, NodeArgs, Output, findings, out, warn};
-use crate::text::plural;
 
 /// The most unreadable calls that are reported individually.
 const UNREADABLE_SHOWN: u64 = 10;

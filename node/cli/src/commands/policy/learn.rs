@@ -8,6 +8,7 @@ use http::StatusCode;
 
 use tollbook_audit::evidence::EvidenceQuery;
 use tollbook_authoring::learn::{KnownArguments, LearnedPolicy, Learner, ObservedCall};
+use tollbook_base::text::{plural, shown, spelled_out};
 use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, why_unavailable};
 use tollbook_policy::json::{ProfileLimits, parse};
 
@@ -16,7 +17,6 @@ use super::generated::{unusable, unwritable};
 use crate::client::ClientError;
 use crate::commands::audit::{CallSource, CallSourceArgs, ProgressLine};
 use crate::commands::{Exit, Failure, Output, note, out, warn};
-use crate::text::{plural, shown, spelled_out};
 
 /// The most characters in a cell of the summary.
 const CELL_CHARS: usize = 100;

@@ -7,15 +7,15 @@ use http::Method;
 use serde::Serialize;
 use serde_json::json;
 
+use tollbook_api::ServerRecommendation;
 use tollbook_authoring::classify::{ClassifiedTool, class_names};
 use tollbook_authoring::library::{LibraryEntry, LibraryMatch};
 use tollbook_authoring::recommend::{Recommendation, classify_all, recommend};
-use tollbook_control::admin::api::ServerRecommendation;
-use tollbook_control::suggest::nearest;
+use tollbook_base::suggest::nearest;
+use tollbook_base::text::{plural, shown, spelled_out};
 
 use super::generated::{read_tools, unusable, unwritable};
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
-use crate::text::{plural, shown, spelled_out};
 
 /// The most characters of a name in a table, and of a list of names in a message.
 const NAME_CHARS: usize = 80;

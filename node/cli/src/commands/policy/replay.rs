@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use clap::Args;
 use http::Method;
 
+use tollbook_api::ReplayReport;
 use tollbook_audit::Micros;
 use tollbook_audit::evidence::TimeInput;
-use tollbook_control::admin::api::ReplayReport;
-use tollbook_control::times::time;
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
+use tollbook_base::text::spelled_out;
+use tollbook_base::times::time;
 
 use super::{api_all, read_text};
 use crate::commands::{Exit, Failure, NodeArgs, Output, findings, note, out, warn};
-use crate::text::spelled_out;
 
 /// The most calls that the table lists for each result.
 const SHOWN: usize = 10;

@@ -4,14 +4,14 @@ use clap::Args;
 use http::Method;
 use serde::Serialize;
 
+use tollbook_api::{Policy, PolicyApplied, Shadow, ShadowReport};
 use tollbook_audit::Micros;
-use tollbook_control::admin::api::{Policy, PolicyApplied, Shadow, ShadowReport};
-use tollbook_control::times::time;
+use tollbook_base::text::spelled_out;
+use tollbook_base::times::time;
 
 use super::replay::period;
 use crate::client::AdminClient;
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
-use crate::text::spelled_out;
 
 /// What each decision of a shadow means for the calls that it changes.
 const RESULTS: [(&str, &str); 4] = [

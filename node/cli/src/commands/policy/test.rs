@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 
+use tollbook_api::Finding;
 use tollbook_audit::hex;
-use tollbook_control::admin::api::Finding;
 use tollbook_policy::check;
 
 use self::cases::{Cases, Expect, TestCase, TestStep};

@@ -3,7 +3,7 @@
 use clap::Args;
 use http::Method;
 
-use tollbook_control::admin::api::{PendingChange, TwoPersonMode, TwoPersonNew, TwoPersonSetting};
+use tollbook_api::{PendingChange, TwoPersonMode, TwoPersonNew, TwoPersonSetting};
 
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 

@@ -5,9 +5,9 @@ use std::io::{BufRead as _, Read as _};
 use clap::Args;
 use http::{Method, Uri};
 
-use tollbook_control::admin::api::{self, BrowserAnswer, ConnectBegun, Disconnected};
-use tollbook_control::oauth::connector::ConnectOptions;
-use tollbook_control::oauth::fetch::is_network;
+use tollbook_api::{self as api, BrowserAnswer, ConnectBegun, Disconnected};
+use tollbook_identity::oauth::connector::ConnectOptions;
+use tollbook_identity::oauth::fetch::is_network;
 use tollbook_upstream::Target;
 
 use super::ServerNameArgs;

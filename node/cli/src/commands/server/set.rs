@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use http::Method;
 
-use tollbook_control::admin::api::{self, HeaderReference, OnChange, ServerNew, StdioOptions};
+use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew, StdioOptions};
 
-use super::Transport;
-use super::{Failure, NodeArgs, Output, header, one_of, read_ca, show, warn};
+use super::{Failure, NodeArgs, Output, Transport, header, one_of, read_ca, show, warn};
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct ServerSetArgs {

@@ -7,13 +7,13 @@ use clap::Args;
 use http::Method;
 use similar::{Algorithm, capture_diff_slices_deadline};
 
+use tollbook_api::{Acceptance, ServerTool, ServerTools};
 use tollbook_authoring::classify::class_names;
-use tollbook_control::admin::api::{Acceptance, ServerTool, ServerTools};
+use tollbook_base::text::spelled_out;
 use tollbook_policy::json::{ProfileLimits, Value, parse_any_numbers};
 
 use super::{Failure, Output, ServerNameArgs, out, warn};
 use crate::commands::note;
-use crate::text::spelled_out;
 
 /// The time limit for diffing. After it, the diff is still complete but no longer minimal.
 const DIFF_WITHIN: Duration = Duration::from_secs(2);
@@ -174,7 +174,7 @@ fn cells(tool: &ServerTool) -> Vec<String> {
         .filter_map(|one| one.split(':').next())
         .collect();
     vec![
-        crate::text::shown(&spelled_out(&tool.name), NAME_CHARS),
+        tollbook_base::text::shown(&spelled_out(&tool.name), NAME_CHARS),
         tool.state.clone(),
         tool.hash.chars().take(HASH_CHARS).collect(),
         out::or_dash(Some(&*words.join(",")).filter(|all| !all.is_empty())),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use tollbook_control::oauth::random::random_text;
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
+use tollbook_identity::oauth::random::random_text;
 use tollbook_upstream::jws::JwsKey;
 
 use super::dpop::new_key;

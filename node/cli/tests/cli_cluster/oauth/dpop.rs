@@ -3,8 +3,8 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use tollbook_control::oauth::dpop::prove;
-use tollbook_upstream::clock::Clock;
+use tollbook_base::clock::Clock;
+use tollbook_identity::oauth::dpop::prove;
 use tollbook_upstream::jws::JwsKey;
 
 use super::browser::{encoded, query};

@@ -10,9 +10,9 @@ use tollbook_audit::dir::Records;
 use tollbook_audit::payload::PayloadFiles;
 use tollbook_audit::read::RecordView;
 use tollbook_control::dir::Dir;
-use tollbook_control::offline::backup::read_state;
-use tollbook_control::offline::restore::RestoreKey;
 use tollbook_control::payload::{Decryptor, PayloadOf};
+use tollbook_daemon::offline::backup::read_state;
+use tollbook_daemon::offline::restore::RestoreKey;
 use tollbook_state::{State, StoredDayKey};
 
 use super::fixture::{

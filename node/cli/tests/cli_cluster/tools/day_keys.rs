@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tollbook_audit::commitment::Openings;
 use tollbook_audit::hex;
 use tollbook_control::dir::Dir;
-use tollbook_control::offline::local_store::{OfflineCluster, storage};
+use tollbook_daemon::offline::local_store::{OfflineCluster, storage};
 use tollbook_state::command::{
     AdminCommand, Command, DayKey, Genesis, GrantId, GrantPut, ServerId, TokenHash, USER_IDS,
 };

@@ -6,8 +6,8 @@
 use http::header::WWW_AUTHENTICATE;
 use http::{Response, StatusCode};
 
+use tollbook_base::clock::Moment;
 use tollbook_state::command::Status;
-use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::challenge_parameter;
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::StoredCredential;

@@ -6,8 +6,8 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use tollbook_audit::Micros;
-use tollbook_control::names::escape_line;
-use tollbook_control::times::time;
+use tollbook_base::text::escape_line;
+use tollbook_base::times::time;
 use tollbook_evidence::calls::{CallQuery, CallRow};
 
 use super::CallsFormat;

@@ -8,8 +8,8 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::{is_partial, log_dir};
 use tollbook_audit::{hex, layout};
-use tollbook_control::offline::backup::{STATE, read_state};
 use tollbook_control::payload_reader::DecryptingReader;
+use tollbook_daemon::offline::backup::{STATE, read_state};
 use tollbook_evidence::calls::{
     self, CallLine, CallLog, CallQuery, CallRow, CallsError, SearchEnd,
 };

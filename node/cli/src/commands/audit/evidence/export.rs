@@ -10,11 +10,11 @@ use clap::{ArgGroup, Args};
 use http::Method;
 use tokio::time::Instant;
 
+use tollbook_api::{CensusRequest, CensusTaken};
 use tollbook_audit::dir::{self, ProveError, RecordToProve};
 use tollbook_audit::evidence::{self, ExportError, PAYLOADS_FILE, StagedExport};
 use tollbook_audit::partial::PartialSelection;
 use tollbook_audit::report::Strictness;
-use tollbook_control::admin::api::{CensusRequest, CensusTaken};
 use tollbook_control::dir::Dir;
 use tollbook_evidence::package::{self, PackageError, Recipients};
 

@@ -5,8 +5,8 @@ mod scenario;
 use std::borrow::Cow;
 use std::path::Path;
 
-use tollbook_control::admin::api::{Finding, Severity};
-use tollbook_control::suggest::nearest;
+use tollbook_api::{Finding, Severity};
+use tollbook_base::suggest::nearest;
 use tollbook_policy::json::{Json, Kind, ProfileLimits, Value, line_and_column, parse};
 use tollbook_policy::pointer_of;
 

@@ -1,9 +1,10 @@
 //! Policy test results, as text and as `JUnit` XML.
 
+use tollbook_base::text::{escaped, plural, shown};
+
 use super::coverage::Coverage;
 use super::{CaseResult, ExpectedDecision, StepResult, TestFileResult, TestReport};
 use crate::commands::policy::call::CallEvaluation;
-use crate::text::{escaped, plural, shown};
 
 /// The most characters shown of a text from a test case.
 const TEXT_CHARS: usize = 400;

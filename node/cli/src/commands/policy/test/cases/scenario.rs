@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use tollbook_control::admin::api::OnChange;
+use tollbook_api::OnChange;
+use tollbook_base::units::read_duration;
 use tollbook_gate::scenario::{Effect, ScenarioCallResult, ScenarioGateway};
-use tollbook_gate::units::read_duration;
 use tollbook_policy::json::{Kind, Value};
 use tollbook_policy::{Delivery, ToolDefinition, load};
 
@@ -354,7 +354,7 @@ impl<'d> CaseReader<'d> {
                 evaluated.ok = false;
                 evaluated.why.push(format!(
                     "given {}",
-                    crate::text::shown(&got.to_string(), 2000)
+                    tollbook_base::text::shown(&got.to_string(), 2000)
                 ));
             }
         }

@@ -1,0 +1,278 @@
+//! `/api/v1/approvals` and `/api/v1/owners/{name}/review`: approving or rejecting requests, and
+//! resetting a user's label counter.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api::{ApprovalReason, AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed};
+use tollbook_base::times;
+use tollbook_policy::is_label;
+use tollbook_state::command::{
+    APPROVAL_TERMS, AdminCommand, Command, RoleAssignment, TOOL_CONTROL, ToolCommand,
+};
+use tollbook_state::{ApprovalFailure, ApprovalRequest, CommandResult, State as ClusterState};
+
+use super::canonical::canonical;
+use super::{dev, two_person};
+use crate::audit::evidence;
+use crate::change::checks;
+use crate::change::submit::{self, check_version};
+use crate::users::handlers::seen;
+use crate::web::guard::Actor;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody, OptionalBody};
+use crate::{AdminContext, users};
+
+pub(crate) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let now = respond::now(&context);
+    let all: Vec<_> = context.replica.read(|state| {
+        let mut live: Vec<_> = state
+            .requests()
+            .filter(|request| now < request.until && !request.is_in_use())
+            .collect();
+        live.sort_by_key(|request| request.asked);
+        live.into_iter()
+            .map(|request| shown(state, request))
+            .chain(
+                state
+                    .change_requests()
+                    .filter(|one| now < one.until)
+                    .map(|one| two_person::shown(state, one)),
+            )
+            .collect()
+    });
+    respond::object(StatusCode::OK, &all, None)
+}
+
+pub(crate) async fn show(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(id): Path<String>,
+) -> Result<Response, AdminApiError> {
+    if two_person::is_id(&id) {
+        return two_person::show(&context, &admin, &id).await;
+    }
+    let request = find(&context, &id).await?;
+    if !context
+        .replica
+        .read(|state| state.may_decide_for(&admin.0, &request.grant))
+    {
+        return Err(AdminApiError::NotDecided(ApprovalFailure::Limited));
+    }
+    let mut parts = context
+        .vault
+        .open_parts(&request)
+        .map_err(AdminApiError::Sealed)?
+        .into_iter()
+        .map(canonical);
+    if !request.parts.is_empty() {
+        evidence::told(
+            &context,
+            &admin,
+            "disclose",
+            format!("request={}", request.id),
+        )
+        .await?;
+    }
+    let now = respond::now(&context);
+    let full = context.replica.read(|state| AskedCallInFull {
+        request: shown(state, &request),
+        text: None,
+        differences: Vec::new(),
+        plan: Vec::new(),
+        arguments: parts.next(),
+        other_params: parts.next().filter(|others| others != "{}"),
+        seen: seen(
+            state,
+            state
+                .grant(&request.grant)
+                .map(|grant| state.account_of(grant))
+                .as_ref(),
+            now,
+        ),
+    });
+    respond::object(StatusCode::OK, &full, None)
+}
+
+pub(crate) async fn give(
+    State(context): State<Arc<AdminContext>>,
+    Extension(staff): Extension<Option<RoleAssignment>>,
+    Path(id): Path<String>,
+    OptionalBody(ApprovalReason { reason }): OptionalBody<ApprovalReason>,
+) -> Result<Response, AdminApiError> {
+    let reason = reason.filter(|reason| !reason.is_empty());
+    reason.as_deref().map_or(Ok(()), checks::reason)?;
+    decide(&context, staff, &id, Ok(reason)).await
+}
+
+pub(crate) async fn refuse(
+    State(context): State<Arc<AdminContext>>,
+    Extension(staff): Extension<Option<RoleAssignment>>,
+    Path(id): Path<String>,
+    JsonBody(mut refusal): JsonBody<RefusalReason>,
+) -> Result<Response, AdminApiError> {
+    checks::reason(&refusal.reason)?;
+    refusal.message.take_if(|message| message.is_empty());
+    if let Some(message) = &refusal.message {
+        checks::reason(message)?;
+        check_version(&context, APPROVAL_TERMS)?;
+    }
+    decide(&context, staff, &id, Err(refusal)).await
+}
+
+/// `decision` is an approval with its reason, if any, or a rejection.
+async fn decide(
+    context: &AdminContext,
+    staff: Option<RoleAssignment>,
+    id: &str,
+    decision: Result<Option<String>, RefusalReason>,
+) -> Result<Response, AdminApiError> {
+    let is_user = staff.is_some();
+    let user = match staff {
+        Some(staff) => staff.user,
+        None if context.is_dev && !two_person::is_id(id) => dev::APPROVER.to_owned(),
+        None => return Err(AdminApiError::NotDecided(ApprovalFailure::NoRole)),
+    };
+    if two_person::is_id(id) {
+        return two_person::decide(context, user, id, decision.map_err(|of| of.reason)).await;
+    }
+    let mut request = find(context, id).await?;
+    let names = (user.clone(), request.id.clone());
+    let command = decision_on_call(names, decision);
+    check_version(context, command.version())?;
+    if !is_user {
+        dev::assign_role(context, &request).await?;
+    }
+    let result = context.replica.commit(&command).await?;
+    if result == CommandResult::NotFound {
+        return Err(AdminApiError::RequestUnknown);
+    }
+    problem::recorded(result)?;
+    // An agent that retries often may already have used the approval. Then respond from this copy.
+    request.approvers.push(user);
+    request.status = tollbook_state::ApprovalStatus::Approved;
+    let decided = context
+        .replica
+        .read(|state| shown(state, state.request(&request.id).unwrap_or(&request)));
+    respond::object(StatusCode::OK, &decided, None)
+}
+
+pub(crate) async fn review(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(owner): Path<String>,
+    JsonBody(Review { label, reason }): JsonBody<Review>,
+) -> Result<Response, AdminApiError> {
+    checks::reason(&reason)?;
+    if !is_label(&label) {
+        return Err(AdminApiError::Label);
+    }
+    check_version(&context, TOOL_CONTROL)?;
+    respond::catch_up(&context).await?;
+    let owner = context
+        .replica
+        .read(|state| users::operations::name_to_change(state, &owner))?;
+    let unknown = |name| AdminApiError::OwnerUnknown { name };
+    let account = context
+        .replica
+        .read(|state| state.account_named(&owner))
+        .ok_or_else(|| unknown(owner.clone()))?;
+    let review = ToolCommand::Review {
+        actor: admin.0.clone(),
+        account,
+        label: label.clone(),
+        reason,
+    };
+    let result = submit::commit(
+        &context,
+        &admin,
+        format!("reset the {label} counter of {owner}"),
+        &review.into(),
+    )
+    .await?;
+    let (was, _) = problem::put(result, &owner, unknown, None)?;
+    respond::object(StatusCode::OK, &Reviewed { owner, label, was }, None)
+}
+
+fn decision_on_call(
+    (user, request): (String, String),
+    decision: Result<Option<String>, RefusalReason>,
+) -> Command {
+    match decision {
+        Ok(Some(reason)) => AdminCommand::Approve {
+            user,
+            request,
+            reason,
+        }
+        .into(),
+        Err(RefusalReason {
+            reason,
+            message: Some(message),
+        }) => ToolCommand::Reject {
+            user,
+            request,
+            reason,
+            message,
+        }
+        .into(),
+        Ok(None) | Err(_) => {
+            let refusal = decision.err().map(|of| of.reason);
+            ToolCommand::Decide {
+                user,
+                request,
+                refusal,
+            }
+            .into()
+        }
+    }
+}
+
+async fn find(context: &AdminContext, id: &str) -> Result<ApprovalRequest, AdminApiError> {
+    respond::catch_up(context).await?;
+    let request = context
+        .replica
+        .read(|state| state.request(&id.to_ascii_lowercase()).cloned());
+    request
+        .filter(|request| respond::now(context) < request.until)
+        .ok_or(AdminApiError::RequestUnknown)
+}
+
+fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {
+    let grant = state.grant(&request.grant);
+    let policy = grant
+        .and_then(|grant| state.policy(grant.policy.as_ref()?))
+        .filter(|policy| policy.digest == request.policy);
+    let rules = request
+        .rules
+        .iter()
+        .filter_map(|row| policy?.rules.get(*row as usize));
+    let server = grant.and_then(|grant| state.server(&grant.server));
+    AskedCall {
+        id: request.id.clone(),
+        status: request.status.name().to_owned(),
+        grant: grant.map(|grant| grant.label.clone()).unwrap_or_default(),
+        owner: grant.and_then(|grant| grant.owner.clone()),
+        server: server.map(|server| server.name.clone()).unwrap_or_default(),
+        tool: request.tool.clone(),
+        call: uuid::Uuid::from_bytes(request.call.0).to_string(),
+        rules: rules
+            .map(|row| match &row.message {
+                Some(message) => format!("{}: {message}", row.rule),
+                None => row.rule.clone(),
+            })
+            .collect(),
+        approver_count: request.approver_count,
+        change: None,
+        digest: None,
+        is_action: false,
+        approvers: request.approvers.clone(),
+        asked: times::time(request.asked),
+        until: times::time(request.until),
+    }
+}

@@ -1,0 +1,220 @@
+//! `/api/v1/second-person`: the two-person approval setting, and approval requests for changes.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api::{AskedCall, AskedCallInFull, PlanItem, TwoPersonNew, TwoPersonSetting};
+use tollbook_audit::hex;
+use tollbook_base::times;
+use tollbook_state::command::{
+    AdminCommand, ChangeKind, Command, ConsoleCommand, ProposedChange, RoleAssignment,
+};
+use tollbook_state::{
+    ApprovalFailure, ApprovalStatus, ChangeRequest, CommandResult, State as ClusterState,
+};
+
+use crate::change::checks;
+use crate::change::submit::{self, ID_BYTES, check_version, propose};
+use crate::declarative::{self, describe};
+use crate::web::guard::Actor;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
+use crate::{AdminContext, policies};
+
+pub(crate) async fn setting(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    answer(&context, None)
+}
+
+pub(crate) async fn set(
+    State(context): State<Arc<AdminContext>>,
+    Extension(Actor(actor)): Extension<Actor>,
+    Extension(staff): Extension<Option<RoleAssignment>>,
+    JsonBody(TwoPersonNew {
+        setting,
+        break_glass,
+    }): JsonBody<TwoPersonNew>,
+) -> Result<Response, AdminApiError> {
+    check_version(&context, setting.version())?;
+    respond::catch_up(&context).await?;
+    let (result, request) = match break_glass {
+        Some(_) if staff.is_some() => return Err(AdminApiError::BreakGlass),
+        Some(reason) => {
+            checks::reason(&reason)?;
+            tracing::error!(
+                actor,
+                reason,
+                "two-person approval is being changed with break-glass access"
+            );
+            (
+                context
+                    .replica
+                    .commit(
+                        &ConsoleCommand::Force {
+                            actor,
+                            setting,
+                            reason: Some(reason),
+                        }
+                        .into(),
+                    )
+                    .await?,
+                None,
+            )
+        }
+        None => {
+            propose(
+                &context,
+                ProposedChange::Setting(actor, setting),
+                ChangeKind::Change,
+            )
+            .await?
+        }
+    };
+    if request.is_none() {
+        problem::put(result, "", |_| AdminApiError::Internal, None)?;
+    }
+    answer(&context, request)
+}
+
+fn answer(context: &AdminContext, request: Option<String>) -> Result<Response, AdminApiError> {
+    let status = request
+        .as_ref()
+        .map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
+    let shown = context.replica.read(|state| TwoPersonSetting {
+        setting: state.two_person(),
+        approvers: state.approvers().count(),
+        glass_broken: state
+            .last_break_glass()
+            .map(|broken| times::time(broken.time)),
+        reason: state.last_break_glass().map(|broken| broken.reason.clone()),
+        request,
+    });
+    respond::object(status, &shown, None)
+}
+
+pub(crate) fn is_id(id: &str) -> bool {
+    id.len() == 2 * ID_BYTES
+}
+
+fn find(context: &AdminContext, id: &str) -> Result<ChangeRequest, AdminApiError> {
+    context
+        .replica
+        .read(|state| {
+            state
+                .change_requests()
+                .find(|one| one.id.eq_ignore_ascii_case(id))
+                .cloned()
+        })
+        .ok_or(AdminApiError::RequestUnknown)
+}
+
+pub(crate) async fn show(
+    context: &AdminContext,
+    user: &Actor,
+    id: &str,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(context).await?;
+    if !context
+        .replica
+        .read(|state| state.role_servers(&user.0).is_empty())
+    {
+        return Err(AdminApiError::NotDecided(ApprovalFailure::Limited));
+    }
+    let request = find(context, id)?;
+    let mut full = AskedCallInFull {
+        request: context.replica.read(|state| shown(state, &request)),
+        ..AskedCallInFull::default()
+    };
+    if let Some(put) = request.change.policy() {
+        full.text = Some(put.text.clone());
+        full.differences = policies::handlers::compare(context, put).await?.0;
+    }
+    let commands = commands_of(&request);
+    if !commands.is_empty() {
+        full.plan =
+            declarative::handlers::on_copy(context, move |state| describe::plan(state, &commands))
+                .await?;
+        let lines = full.plan.iter().flat_map(PlanItem::lines);
+        full.text = Some(lines.map(|line| line + "\n").collect());
+    }
+    respond::object(StatusCode::OK, &full, None)
+}
+
+/// The commands of a change set or of a pending change to the setting. Empty for other requests.
+fn commands_of(request: &ChangeRequest) -> Vec<Command> {
+    match &request.change {
+        ProposedChange::Set(set) => set.commands().unwrap_or_default(),
+        setting @ ProposedChange::Setting(..) if request.status == ApprovalStatus::Waiting => {
+            vec![ConsoleCommand::Propose(String::new(), setting.clone(), ChangeKind::Change).into()]
+        }
+        ProposedChange::Setting(..) | ProposedChange::Policy(_) | ProposedChange::Action(..) => {
+            Vec::new()
+        }
+    }
+}
+
+/// `decision` is an approval with its reason, if any, or the reason for a rejection.
+pub(crate) async fn decide(
+    context: &AdminContext,
+    user: String,
+    id: &str,
+    decision: Result<Option<String>, String>,
+) -> Result<Response, AdminApiError> {
+    let pending = find(context, id)?;
+    let request = pending.id.clone();
+    let command: Command = match decision {
+        Ok(Some(reason)) => AdminCommand::Approve {
+            user,
+            request,
+            reason,
+        }
+        .into(),
+        Ok(None) | Err(_) => {
+            let refusal = decision.err();
+            ConsoleCommand::Decide {
+                user,
+                request,
+                refusal,
+            }
+            .into()
+        }
+    };
+    check_version(context, command.version())?;
+    let result = context.replica.commit(&command).await?;
+    if result == CommandResult::NotFound {
+        return Err(AdminApiError::RequestUnknown);
+    }
+    problem::recorded(result)?;
+    let decided = find(context, id)?;
+    if decided.status == ApprovalStatus::Approved {
+        submit::follow_up(context, &commands_of(&pending)).await;
+    }
+    let decided = context.replica.read(|state| shown(state, &decided));
+    respond::object(StatusCode::OK, &decided, None)
+}
+
+pub(crate) fn shown(state: &ClusterState, request: &ChangeRequest) -> AskedCall {
+    let approvers: Vec<String> = request.approvers().map(str::to_owned).collect();
+    AskedCall {
+        id: request.id.clone(),
+        status: request.status.name().to_owned(),
+        owner: Some(request.change.actor().to_owned()),
+        change: Some(request.change.title()),
+        digest: request.change.policy().map(|put| hex(&put.digest.0)),
+        approver_count: match request.status {
+            ApprovalStatus::Approved => approvers.len().try_into().unwrap_or(u8::MAX),
+            ApprovalStatus::Waiting | ApprovalStatus::Refused | ApprovalStatus::Void => {
+                state.approvals_needed(request.change.actor())
+            }
+        },
+        approvers,
+        is_action: matches!(request.change, ProposedChange::Action(..)),
+        asked: times::time(request.asked),
+        until: times::time(request.until),
+        ..AskedCall::default()
+    }
+}

@@ -1,0 +1,121 @@
+//! Reading the audit log, and erasing or pruning parts of it.
+
+pub(crate) mod calls;
+pub(crate) mod census;
+pub(crate) mod counts;
+pub(crate) mod describe;
+pub(crate) mod erasure;
+pub(crate) mod evidence;
+pub(crate) mod files;
+pub(crate) mod log_search;
+pub(crate) mod records;
+
+use http::StatusCode;
+
+use tollbook_api as api;
+use tollbook_evidence::calls::{CallLine, PayloadLine};
+use tollbook_state::command::Permission::{Administer, Approve, Read, ReadPayloads};
+
+use crate::web::route::{AdminRoute, BYTES, LINES, TEXT, get, post, schema_of};
+
+#[expect(clippy::too_many_lines, reason = "a table of routes")]
+pub(crate) fn routes() -> Vec<AdminRoute> {
+    vec![
+        get(
+            "counts",
+            Read,
+            counts::counts,
+            "Count the calls of the last `since` (`1h`), as in `by=rule,grant&step=1m`",
+        )
+        .returns::<api::CallCounts>(),
+        post(
+            "audit/census",
+            Read,
+            census::take,
+            "Record how many audit records some grants have, for a partial export",
+        )
+        .returns::<api::CensusTaken>(),
+        get(
+            "audit/records",
+            Read,
+            records::records,
+            "List audit records, oldest first",
+        )
+        .sends(LINES),
+        post(
+            "audit/calls",
+            Read,
+            calls::search,
+            "Search calls; payloads need the role `auditor`",
+        )
+        .output(StatusCode::OK, LINES, Some(schema_of::<CallLine>)),
+        post(
+            "audit/payloads",
+            ReadPayloads,
+            calls::payloads,
+            "Decrypt the arguments and results of calls",
+        )
+        .output(StatusCode::OK, LINES, Some(schema_of::<PayloadLine>)),
+        get(
+            "audit/pages",
+            Read,
+            records::page,
+            "List audit records, newest first",
+        )
+        .returns::<api::RecordPage>(),
+        get(
+            "audit/live",
+            Read,
+            counts::live,
+            "Stream one line of `LiveCalls` each second",
+        )
+        .sends(LINES),
+        get("audit/log", Read, files::list, "List the audit log's files")
+            .returns::<api::AuditLogFiles>(),
+        get(
+            "audit/log/{*path}",
+            Read,
+            files::part,
+            "Get a `Range` of an audit log file, at most 4 MiB",
+        )
+        .reads_header("Range")
+        .output(StatusCode::PARTIAL_CONTENT, BYTES, None),
+        get(
+            "audit/proofs/{index}",
+            Read,
+            files::proof,
+            "Get a record's inclusion proof",
+        )
+        .sends(TEXT),
+        get(
+            "audit/report",
+            Read,
+            files::report,
+            "Get the report that `tollbook audit report` produces",
+        )
+        .sends(BYTES),
+        post(
+            "audit/openings",
+            Approve,
+            evidence::open,
+            "Get the key of one commitment (keyed hash)",
+        )
+        .returns::<api::CommitmentOpening>(),
+        post(
+            "audit/erasures",
+            Administer,
+            evidence::erase,
+            "Erase the day keys of a grant or user (crypto-shredding)",
+        )
+        .returns::<api::Erased>()
+        .may_wait(),
+        post(
+            "audit/prunings",
+            Administer,
+            evidence::prune,
+            "Prune old audit records",
+        )
+        .returns::<api::Prunable>()
+        .may_wait(),
+    ]
+}

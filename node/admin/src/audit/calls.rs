@@ -1,0 +1,293 @@
+//! `/api/v1/audit/calls` and `/api/v1/audit/payloads`: streams calls, and their decrypted arguments
+//! and results, as JSON Lines. No payload is sent before the record of that access is committed.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{Extension, State};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use serde::Serialize;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio_util::sync::CancellationToken;
+use url::form_urlencoded;
+
+use tollbook_audit::Head;
+use tollbook_control::payload::Decryptor;
+use tollbook_control::payload_reader::DecryptingReader;
+use tollbook_evidence::calls::{self, CallFilter, CallLine, CallLog, CallQuery, CallsError};
+use tollbook_state::command::{GrantId, Permission, RoleAssignment};
+use tollbook_state::limits::QUERY_BYTES;
+use tollbook_state::{Grant, State as ClusterState};
+use tollbook_upstream::with_causes;
+
+use super::{evidence, log_search, records};
+use crate::AdminContext;
+use crate::web::guard::{self, Actor};
+use crate::web::problem::AdminApiError;
+use crate::web::respond::JsonBody;
+
+/// The `action` of the access record for reading payloads.
+const READ_PAYLOADS: &str = "read_payloads";
+/// The maximum number of grants whose payloads one request can read.
+const PAYLOAD_GRANTS_MAX: usize = 8192;
+/// The number of grant IDs that fit into one access record, together with a time range.
+const GRANTS_PER_RECORD: usize = 40;
+/// Target size of a response chunk.
+const CHUNK_BYTES: usize = 64 << 10;
+/// Chunks that are buffered for a slow client.
+const CHUNKS_WAITING: usize = 2;
+
+pub(crate) async fn search(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Extension(staff): Extension<Option<RoleAssignment>>,
+    JsonBody(mut query): JsonBody<CallQuery>,
+) -> Result<Response, AdminApiError> {
+    if query.reads_payloads() {
+        guard::require(&context, staff.as_ref(), Permission::ReadPayloads)?;
+    }
+    let permit = admit(&context, &admin, std::slice::from_ref(&query)).await?;
+    context
+        .replica
+        .read(|state| add_parts(state, &mut query.filter, true));
+    let mut log = open(&context, &mut query.filter).await?;
+    let mut source = query.reads_payloads().then(|| reader(&context));
+    Ok(streamed(&context, permit, move |lines| {
+        let source = source.as_mut().map(|source| source as _);
+        let searched = calls::search(&mut log, &query, source, &mut |line| {
+            lines.push(&line)?;
+            if matches!(line, CallLine::Progress(_)) {
+                lines.flush()?;
+            }
+            Ok(())
+        });
+        searched.or_else(|error| {
+            log_failure(&error);
+            let last = CallLine::Error(with_causes(&error));
+            lines.push(&last).map_err(CallsError::Output)
+        })
+    }))
+}
+
+pub(crate) async fn payloads(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(mut filter): JsonBody<CallFilter>,
+) -> Result<Response, AdminApiError> {
+    // Unlike a search, this response has no final line that could report missing records.
+    let reach = *context.audit_log.cluster.reach().borrow();
+    if !reach.whole && reaches_before(&filter, reach.from) {
+        return Err(AdminApiError::AuditLogPartial);
+    }
+    if filter.grants.len() > PAYLOAD_GRANTS_MAX {
+        return Err(AdminApiError::Query {
+            reason: format!(
+                "one request can read the payloads of at most {PAYLOAD_GRANTS_MAX} grants; \
+                 export single grants, or the whole audit log"
+            ),
+        });
+    }
+    let permit = admit(&context, &admin, &split_by_grants(filter.clone())).await?;
+    context
+        .replica
+        .read(|state| add_parts(state, &mut filter, false));
+    let mut log = open(&context, &mut filter).await?;
+    let mut source = reader(&context);
+    Ok(streamed(&context, permit, move |lines| {
+        calls::payloads(&mut log, &filter, &mut source, &mut |line| match line {
+            Some(line) => lines.push(&line),
+            None => lines.flush(),
+        })
+    }))
+}
+
+/// Whether the filter can match a call before the record at index `first`.
+fn reaches_before(filter: &CallFilter, first: u64) -> bool {
+    filter.from_index.is_none_or(|from| from < first)
+}
+
+fn reader(context: &AdminContext) -> DecryptingReader {
+    let decryptor = Decryptor::live(Arc::clone(&context.vault));
+    let cluster = &context.audit_log.cluster;
+    DecryptingReader::new(&context.identity.dir.log(), decryptor)
+        .with_peers(cluster.payloads().clone(), cluster.thread().clone())
+}
+
+/// Splits a request for payloads into queries that each fit into one access record.
+fn split_by_grants(mut filter: CallFilter) -> Vec<CallQuery> {
+    let all = std::mem::take(&mut filter.grants);
+    let chunks = all
+        .chunks(GRANTS_PER_RECORD)
+        .chain(all.is_empty().then_some(all.as_slice()));
+    let query = |grants: &[String]| CallQuery {
+        filter: CallFilter {
+            grants: grants.to_vec(),
+            ..filter.clone()
+        },
+        arguments: true,
+        results: true,
+        ..CallQuery::default()
+    };
+    chunks.map(query).collect()
+}
+
+/// Checks the queries of one request, and records the access.
+async fn admit(
+    context: &AdminContext,
+    admin: &Actor,
+    queries: &[CallQuery],
+) -> Result<OwnedSemaphorePermit, AdminApiError> {
+    let invalid = |reason: String| AdminApiError::Query { reason };
+    let checked = queries.iter().try_for_each(CallQuery::check);
+    checked.map_err(|error| invalid(error.to_string()))?;
+    let permit = Arc::clone(&context.readers).try_acquire_owned();
+    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    for query in queries {
+        let terms = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(query.terms())
+            .finish();
+        if !query.reads_payloads() {
+            records::record_read_access(context, admin, terms).await;
+        } else if terms.len() <= QUERY_BYTES {
+            evidence::told(context, admin, READ_PAYLOADS, terms).await?;
+        } else {
+            return Err(invalid(format!(
+                "a search that reads payloads is recorded in full, so its filters must fit into \
+                 {QUERY_BYTES} bytes; split it into several searches"
+            )));
+        }
+    }
+    Ok(permit)
+}
+
+/// Extends the filter so that a grant's ID also matches the grant's further servers, as its name
+/// does. An SSO grant's further servers are grants with their own names, which an export omits.
+fn add_parts(state: &ClusterState, filter: &mut CallFilter, with_sso: bool) {
+    let ids = filter
+        .grants
+        .iter()
+        .filter_map(|text| text.as_bytes().try_into().ok());
+    let parts = ids.flat_map(|id| state.ids_under(GrantId(id)).skip(1));
+    let parts = parts.filter(|id| with_sso || state.grant(id).is_some_and(Grant::is_part));
+    let parts: Vec<String> = parts
+        .map(|id| id.0.map(char::from).iter().collect())
+        .collect();
+    filter.grants.extend(parts);
+}
+
+/// Opens the audit log, and limits the filter to the existing records, because a search of a busy
+/// log would otherwise never finish.
+async fn open(context: &AdminContext, filter: &mut CallFilter) -> Result<CallLog, AdminApiError> {
+    let size = context.replica.read(|state| state.head().map(Head::size));
+    filter.until_index = [size, filter.until_index].into_iter().flatten().min();
+    filter.selected_user = log_search::select_user(context, filter.user.as_deref()).await?;
+    log_search::open(context).await
+}
+
+/// Collects lines into chunks for the response's body.
+struct LineSender {
+    chunk: Vec<u8>,
+    chunks: mpsc::Sender<io::Result<Bytes>>,
+    stopping: CancellationToken,
+}
+
+impl LineSender {
+    fn push(&mut self, line: &impl Serialize) -> io::Result<()> {
+        serde_json::to_writer(&mut self.chunk, line)?;
+        self.chunk.push(b'\n');
+        if self.chunk.len() >= CHUNK_BYTES {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the client has gone or the node is stopping, which ends the search.
+    fn flush(&mut self) -> io::Result<()> {
+        let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
+        if self.chunks.is_closed() || self.stopping.is_cancelled() {
+            return Err(gone());
+        }
+        if self.chunk.is_empty() {
+            return Ok(());
+        }
+        let chunk = std::mem::take(&mut self.chunk).into();
+        self.chunks.blocking_send(Ok(chunk)).map_err(|_| gone())
+    }
+}
+
+/// Runs `work` on a blocking thread and streams its lines. On failure the body is aborted, so that
+/// the client does not mistake a partial response for a complete one.
+fn streamed(
+    context: &AdminContext,
+    permit: OwnedSemaphorePermit,
+    work: impl FnOnce(&mut LineSender) -> Result<(), CallsError> + Send + 'static,
+) -> Response {
+    let (chunks, received) = mpsc::channel(CHUNKS_WAITING);
+    let mut lines = LineSender {
+        chunk: Vec::new(),
+        chunks,
+        stopping: context.gateway.health.stopping.clone(),
+    };
+    let worker = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        work(&mut lines).inspect_err(log_failure).is_ok() && lines.flush().is_ok()
+    });
+    let body = stream::unfold(Some((received, worker)), |running| async move {
+        let (mut received, worker) = running?;
+        if let Some(chunk) = received.recv().await {
+            return Some((chunk, Some((received, worker))));
+        }
+        let has_failed = !worker.await.unwrap_or(false);
+        has_failed.then(|| (Err(io::Error::other("the search failed")), None))
+    });
+    let mut response = Body::from_stream(body).into_response();
+    let kind = HeaderValue::from_static("application/x-ndjson");
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
+}
+
+fn log_failure(error: &CallsError) {
+    if !matches!(error, CallsError::Output(_)) {
+        let error = error as &dyn std::error::Error;
+        tracing::error!(error, "a search of the audit log failed");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_grants_of_a_large_export_are_all_recorded() {
+        let filter = CallFilter {
+            grants: (0..300).map(|number| format!("{number:012}")).collect(),
+            since: Some(u64::MAX),
+            until: Some(u64::MAX),
+            from_index: Some(u64::MAX),
+            until_index: Some(u64::MAX),
+            ..CallFilter::default()
+        };
+        let mut recorded = Vec::new();
+        for query in split_by_grants(filter.clone()) {
+            let mut terms = form_urlencoded::Serializer::new(String::new());
+            assert!(terms.extend_pairs(query.terms()).finish().len() <= QUERY_BYTES);
+            recorded.extend(query.filter.grants);
+        }
+        assert_eq!(recorded, filter.grants);
+        assert_eq!(split_by_grants(CallFilter::default()).len(), 1);
+    }
+
+    #[test]
+    fn only_a_start_index_keeps_a_filter_within_the_fetched_records() {
+        let from = |from_index| CallFilter {
+            from_index,
+            ..CallFilter::default()
+        };
+        assert!(reaches_before(&from(None), 70));
+        assert!(reaches_before(&from(Some(69)), 70));
+        assert!(!reaches_before(&from(Some(70)), 70));
+    }
+}

@@ -1,0 +1,274 @@
+//! `/api/v1/counts` and `/api/v1/audit/live`: call statistics derived from the audit log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Extension, State};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream;
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use tollbook_api::{CallCounts, CountRow, LiveCall, LiveCalls};
+use tollbook_audit::Head;
+use tollbook_control::counts::Counts;
+use tollbook_control::counts::table::{CallSum, CountKey, MINUTE_US};
+use tollbook_state::command::{GrantId, UserId};
+
+use super::records;
+use crate::AdminContext;
+use crate::web::guard::Actor;
+use crate::web::problem::AdminApiError;
+use crate::web::respond::{self, QueryParams};
+
+const NAMES: [&str; 6] = ["grant", "server", "tool", "rule", "outcome", "user"];
+/// The maximum number of rows in a response. Those with the fewest calls are left out.
+const ROWS_MAX: usize = 2000;
+const LINE_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "CountsWanted")]
+pub(crate) struct CountsParams {
+    by: String,
+    since: Option<String>,
+    step: Option<String>,
+    grant: Option<String>,
+    server: Option<String>,
+    tool: Option<String>,
+    rule: Option<String>,
+    outcome: Option<String>,
+}
+
+pub(crate) async fn counts(
+    State(context): State<Arc<AdminContext>>,
+    QueryParams(asked): QueryParams<CountsParams>,
+) -> Result<Response, AdminApiError> {
+    let since = respond::ago(&context, asked.since.as_deref().unwrap_or("1h"))?.0;
+    let step = asked.step.as_deref().map(respond::micros).transpose()?;
+    if asked
+        .by
+        .split_terminator(',')
+        .any(|name| !NAMES.contains(&name))
+        || step.is_some_and(|step| step == 0 || step % MINUTE_US != 0)
+    {
+        return Err(AdminApiError::Query {
+            reason: format!(
+                "`step` must be whole minutes, and `by` one or more of {}",
+                NAMES.join(",")
+            ),
+        });
+    }
+    let (size, now) = (
+        context
+            .replica
+            .read(|state| state.head().map_or(0, Head::size)),
+        respond::now(&context).0,
+    );
+    let found = respond::blocking(move || {
+        let owners = asked
+            .by
+            .contains("user")
+            .then(|| context.replica.read(GrantOwners::of));
+        let owners = owners.unwrap_or_default();
+        let counts = context.console.counts.lock();
+        let (rows, total) = grouped((&counts, &owners), &asked, since, step);
+        CallCounts {
+            since: since.max(counts.table.since),
+            now,
+            behind: size.saturating_sub(counts.next),
+            total,
+            rows,
+        }
+    });
+    respond::object(StatusCode::OK, &found.await?, None)
+}
+
+/// A user's name and ID.
+type CountedUser = (String, Option<UserId>);
+
+/// The owners of all grants, including revoked and deleted ones.
+#[derive(Default)]
+struct GrantOwners {
+    by_id: BTreeMap<GrantId, CountedUser>,
+    /// For counts without a grant ID. `None` if grants of different users have had the name.
+    by_label: BTreeMap<String, Option<CountedUser>>,
+}
+
+impl GrantOwners {
+    fn of(state: &tollbook_state::State) -> Self {
+        let identified = state.grant_histories().map(|grant| {
+            let user = grant.user.and_then(|id| state.user(&id));
+            (
+                grant.grant,
+                &grant.label,
+                user.map(|user| (user.name().to_owned(), Some(user.id))),
+            )
+        });
+        let others = state
+            .grants()
+            .filter(|it| state.grant_history(&it.id).is_none());
+        let others = others.map(|it| (it.id, &it.label, it.owner.clone().map(|name| (name, None))));
+        let mut owners = Self::default();
+        for (id, label, user) in identified.chain(others) {
+            let known = owners
+                .by_label
+                .entry(label.clone())
+                .or_insert_with(|| user.clone());
+            known.take_if(|known| Some(&*known) != user.as_ref());
+            owners.by_id.extend(user.map(|user| (id, user)));
+        }
+        owners
+    }
+
+    fn get(&self, key: &CountKey) -> Option<&CountedUser> {
+        match key.grant_id.as_bytes().try_into() {
+            Ok(id) => self.by_id.get(&GrantId(id)),
+            Err(_) => self.by_label.get(&key.grant)?.as_ref(),
+        }
+    }
+}
+
+/// Returns the rows, and the total number of calls, including those of truncated rows.
+fn grouped(
+    (counts, owners): (&Counts, &GrantOwners),
+    asked: &CountsParams,
+    since: u64,
+    step: Option<u64>,
+) -> (Vec<CountRow>, u64) {
+    let by = NAMES.map(|name| asked.by.split(',').any(|one| one == name));
+    let wanted = [
+        &asked.grant,
+        &asked.server,
+        &asked.tool,
+        &asked.rule,
+        &asked.outcome,
+    ];
+    let unknown = CountedUser::default();
+    let mut groups = BTreeMap::<_, CallSum>::new();
+    for (start, key, sum) in counts.table.rows(since) {
+        let (user, user_id) = owners.get(key).unwrap_or(&unknown);
+        let mut names = [
+            &key.grant,
+            &key.server,
+            &key.tool,
+            &key.rule,
+            &key.outcome,
+            user,
+        ]
+        .map(Some);
+        if wanted
+            .iter()
+            .zip(names)
+            .all(|(wanted, name)| wanted.is_none() || wanted.as_ref() == name)
+        {
+            names
+                .iter_mut()
+                .zip(by)
+                .for_each(|(name, counts)| *name = name.filter(|_| counts));
+            groups
+                .entry((step.map(|step| start - start % step), names, *user_id))
+                .or_default()
+                .add(sum);
+        }
+    }
+    let total = groups.values().map(|sum| sum.count).sum();
+    let mut groups = Vec::from_iter(groups);
+    groups.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.count));
+    groups.truncate(ROWS_MAX);
+    let rows = groups.into_iter().map(|((t, names, id), sum)| {
+        let [grant, server, tool, rule, outcome, user] = names.map(|name| name.cloned());
+        CountRow {
+            t,
+            user,
+            user_id: id.map(|id| id.to_string()),
+            grant,
+            server,
+            tool,
+            rule,
+            outcome,
+            count: sum.count,
+            first: sum.first,
+            last: sum.last,
+            index: sum.index,
+            p50_us: sum.percentile(50),
+            p99_us: sum.percentile(99),
+            cause: sum.cause,
+        }
+    });
+    (rows.collect(), total)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "LiveWanted")]
+pub(crate) struct LiveParams {
+    after: Option<u64>,
+}
+
+pub(crate) async fn live(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    QueryParams(asked): QueryParams<LiveParams>,
+) -> Result<Response, AdminApiError> {
+    let view = Arc::clone(&context.console.live_views)
+        .try_acquire_owned()
+        .map_err(|_| AdminApiError::ReadersBusy)?;
+    records::record_read_access(&context, &admin, "live".to_owned()).await;
+    let lines = stream::unfold(
+        (context, asked.after, true, view),
+        async |(context, after, is_first, view)| {
+            if !is_first && context.gateway.health.stops_within(LINE_EVERY).await {
+                return None;
+            }
+            let counts = Arc::clone(&context.console.counts);
+            let news = respond::blocking(move || news(&counts.lock(), after))
+                .await
+                .ok()?;
+            Some((
+                serde_json::to_string(&news).map(|line| line + "\n"),
+                (context, Some(news.after), false, view),
+            ))
+        },
+    );
+    Ok((
+        [(CONTENT_TYPE, "application/x-ndjson")],
+        Body::from_stream(lines),
+    )
+        .into_response())
+}
+
+fn news(counts: &Counts, after: Option<u64>) -> LiveCalls {
+    let new = after.map(|after| counts.calls.saturating_sub(after));
+    let shown = counts.recent.iter().zip(0..new.unwrap_or(u64::MAX));
+    let calls: Vec<_> = shown
+        .map(|(call, _)| {
+            let CountKey {
+                grant,
+                server,
+                tool,
+                rule,
+                outcome,
+                grant_id: _,
+            } = call.key.clone();
+            LiveCall {
+                index: call.index,
+                t: call.t,
+                grant,
+                server,
+                tool,
+                rule,
+                outcome,
+            }
+        })
+        .collect();
+    LiveCalls {
+        after: counts.calls,
+        skipped: new.map_or(0, |new| new - calls.len() as u64),
+        calls,
+    }
+}

@@ -1,0 +1,120 @@
+//! `/api/v1/audit/pages`: paginated audit records, newest first.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use axum::extract::{Extension, RawQuery, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api::RecordPage;
+use tollbook_audit::Micros;
+use tollbook_audit::dir::Records;
+
+use super::{Filter, RecordQueryParams, push_line, record_read_access};
+use crate::AdminContext;
+use crate::web::guard::Actor;
+use crate::web::problem::AdminApiError;
+use crate::web::respond::{self, QueryParams};
+
+const LIMIT: usize = 50;
+const LIMIT_MAX: usize = 500;
+/// The audit log is read backwards in steps of this many records, at most `STEPS_MAX` per page.
+const STEP_RECORDS: u64 = 2000;
+const STEPS_MAX: usize = 50;
+
+pub(crate) async fn page(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    RawQuery(query): RawQuery,
+    QueryParams(asked): QueryParams<RecordQueryParams>,
+) -> Result<Response, AdminApiError> {
+    let limit = asked.limit.unwrap_or(LIMIT);
+    if asked.follow || asked.last.is_some() || !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(AdminApiError::Query {
+            reason: "`limit` must be 1 to 500, and `follow` and `last` are not allowed".to_owned(),
+        });
+    }
+    let permit = Arc::clone(&context.readers)
+        .try_acquire_owned()
+        .map_err(|_| AdminApiError::ReadersBusy)?;
+    let (filter, size) = Filter::of(&context, asked).await?;
+    record_read_access(&context, &admin, query.unwrap_or_default()).await;
+    let held = context.audit_log.cluster.reach().borrow().from;
+    let page = respond::blocking(move || {
+        let _permit = permit;
+        read(&context.identity.dir.log(), &filter, (held, size), limit)
+    });
+    respond::object(
+        StatusCode::OK,
+        &page.await?.map_err(respond::unreadable)?,
+        None,
+    )
+}
+
+/// The index of the first record at or after `time`; `None` if there is no such record.
+fn index_at(log: &Path, time: u64) -> io::Result<Option<u64>> {
+    let is_late = |bytes: &[u8]| {
+        serde_json::from_slice::<super::FilterFields<'_>>(bytes)
+            .is_ok_and(|fields| fields.t >= time)
+    };
+    for record in Records::since(log, Micros(time))? {
+        let (index, bytes) = record.map_err(io::Error::other)?;
+        if is_late(&bytes) {
+            return Ok(Some(index));
+        }
+    }
+    Ok(None)
+}
+
+fn read(
+    log: &Path,
+    filter: &Filter,
+    (held, size): (u64, u64),
+    limit: usize,
+) -> io::Result<RecordPage> {
+    let asked = &filter.asked;
+    let first = index_at(log, asked.since)?
+        .unwrap_or(size)
+        .max(held)
+        .max(asked.from);
+    let until = asked
+        .until
+        .map(|until| index_at(log, until))
+        .transpose()?
+        .flatten();
+    let (mut before, mut records) = (
+        asked.before.into_iter().chain(until).fold(size, u64::min),
+        Vec::new(),
+    );
+    for _ in 0..STEPS_MAX {
+        if before <= first || records.len() == limit {
+            break;
+        }
+        let (from, mut found) = (before.saturating_sub(STEP_RECORDS).max(first), Vec::new());
+        for record in Records::open(log, from)? {
+            let (index, bytes) = record.map_err(io::Error::other)?;
+            if index >= before {
+                break;
+            }
+            if filter.wants(&bytes) {
+                found.push((index, bytes));
+            }
+        }
+        before = from;
+        for (index, bytes) in found.into_iter().rev() {
+            let mut line = Vec::new();
+            push_line(index, &bytes, &mut line);
+            records.push(serde_json::from_slice(&line)?);
+            if records.len() == limit {
+                before = index;
+                break;
+            }
+        }
+    }
+    Ok(RecordPage {
+        records,
+        before: (before > first).then_some(before),
+    })
+}

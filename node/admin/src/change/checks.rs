@@ -1,0 +1,104 @@
+//! Checks of names, reasons, expiry times and the cluster version that all operations share.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use tollbook_control::config::{is_name, read_duration};
+use tollbook_control::names::is_user_name;
+use tollbook_state::command::Micros;
+use tollbook_state::{State, limits};
+
+use crate::web::problem::AdminApiError;
+
+const LIFE_DEFAULT: Duration = Duration::from_hours(90 * 24);
+/// The maximum lifetime of a grant or role: ten years.
+const LIFE_MAX: Duration = Duration::from_hours(3653 * 24);
+
+/// Rejects a change that needs a newer cluster version, and names the members that are too old.
+pub(crate) fn version(state: &State, version: u16) -> Result<(), AdminApiError> {
+    if state.version() >= version {
+        return Ok(());
+    }
+    let speaks = |node| state.started(node).map_or(0, |started| started.speaks);
+    let members = state.members().nodes.iter();
+    let old = members.filter(|member| speaks(member.node) < version);
+    let old: Vec<_> = old.map(|member| &*member.name).collect();
+    let node = (!old.is_empty()).then(|| old.join("`, `"));
+    Err(AdminApiError::TooOld { node })
+}
+
+/// Rejects a name that could be mistaken for an ID, or that a path or a terminal would mangle.
+pub(crate) fn name(what: &'static str, name: &str) -> Result<(), AdminApiError> {
+    if is_name(name) && Uuid::try_parse(name).is_err() {
+        return Ok(());
+    }
+    let name = shortened(name);
+    Err(AdminApiError::Name { what, name })
+}
+
+/// Rejects a new user name that could be mistaken for another.
+pub(crate) fn user(state: &State, name: Option<&str>) -> Result<(), AdminApiError> {
+    let is_good = name.is_none_or(|name| is_user_name(state, name));
+    is_good.then_some(()).ok_or(AdminApiError::Owner)
+}
+
+/// Rejects a reason that is empty, or too long to be recorded in full.
+pub(crate) fn reason(reason: &str) -> Result<(), AdminApiError> {
+    let is_good = !reason.trim().is_empty() && tollbook_audit::fits(reason, limits::REASON_BYTES);
+    is_good.then_some(()).ok_or(AdminApiError::Reason)
+}
+
+/// Truncates a client's text and removes control characters, so that an error can quote it.
+pub(crate) fn shortened(text: &str) -> String {
+    text.chars().filter(|c| !c.is_control()).take(64).collect()
+}
+
+/// Reads a duration from now or a timestamp. The result is in the future, within ten years.
+pub(crate) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, AdminApiError> {
+    let wrong = || AdminApiError::Expires {
+        found: text.unwrap_or_default().chars().take(64).collect(),
+    };
+    let after = |time: Duration| now.0.checked_add(time.as_micros().try_into().ok()?);
+    let moment = match text {
+        None => after(LIFE_DEFAULT),
+        Some(text) => match read_duration(text) {
+            Some(time) => after(time),
+            None => {
+                let stamp = text.parse::<Timestamp>().map_err(|_| wrong())?;
+                u64::try_from(stamp.as_microsecond()).ok()
+            }
+        },
+    };
+    let latest = after(LIFE_MAX).ok_or_else(wrong)?;
+    let moment = moment.filter(|at| *at > now.0 && *at <= latest);
+    moment.map(Micros).ok_or_else(wrong)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expiry_is_a_duration_or_a_future_timestamp() {
+        let now = Micros(1_700_000_000_000_000);
+        let cases = [
+            (None, Some(1_707_776_000_000_000)),
+            (Some("1s"), Some(1_700_000_001_000_000)),
+            (Some("2024-01-01T00:00:00Z"), Some(1_704_067_200_000_000)),
+            (Some("2023-01-01T00:00:00Z"), None),
+            (Some("0s"), None),
+            (Some("90"), None),
+            (Some("never"), None),
+            (Some("4000d"), None),
+            (Some("9999-01-01T00:00:00Z"), None),
+            (Some("99999999999999d"), None),
+            (Some("-1d"), None),
+        ];
+        for (text, wanted) in cases {
+            let found = expires(text, now).ok().map(|at| at.0);
+            assert_eq!(found, wanted, "{text:?}");
+        }
+    }
+}

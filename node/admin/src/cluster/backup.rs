@@ -1,0 +1,242 @@
+//! `/api/v1/backup…`: serves the replicated state and the audit log's files as they are stored.
+//! `crate::offline::backup` assembles them into a backup.
+
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom, Take};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Extension, Path, State};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream;
+use http::StatusCode;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use sha2::{Digest as _, Sha256};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+
+use tollbook_api::BackupParts;
+use tollbook_audit::dir::{edge, segments};
+use tollbook_audit::payload::expired_before;
+use tollbook_audit::{Head, layout};
+use tollbook_control::audit_log::{STATE_ACTION, state_query};
+use tollbook_control::dir::read_secret;
+use tollbook_control::payload::day_key_encryption;
+use tollbook_raft::StateImage;
+use tollbook_state::command::SIGNED_BACKUPS;
+
+use crate::AdminContext;
+use crate::audit::{evidence, records};
+use crate::web::guard::Actor;
+use crate::web::problem::AdminApiError;
+use crate::web::respond;
+
+/// The size of the chunks in which a segment is sent.
+const CHUNK_BYTES: usize = 256 << 10;
+/// How long to wait for a signed checkpoint to cover the record of the state's digest. A checkpoint
+/// is signed every second.
+const SIGNED_WITHIN: Duration = Duration::from_secs(10);
+/// How long a client may leave the next piece of the state unread.
+const READ_WITHIN: Duration = Duration::from_mins(1);
+/// How long a request for payloads waits while the node checks or fetches its own.
+const PAYLOADS_WITHIN: Duration = Duration::from_secs(5);
+const PAYLOADS_CHECK_EVERY: Duration = Duration::from_millis(50);
+
+/// Returns the parts of a backup other than the state.
+pub(crate) async fn parts(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    if !context.audit_log.cluster.reach().borrow().whole {
+        return Err(AdminApiError::AuditLogPartial);
+    }
+    let dir = context.identity.dir.clone();
+    let read = tokio::task::spawn_blocking(move || {
+        // List the segments before reading the checkpoint. The checkpoint then covers the pruning
+        // record of any older segments that were deleted.
+        let segments = segments(&dir.log())?;
+        let edge = match segments.first() {
+            None | Some(0) => None,
+            Some(first) => Some(edge(&dir.log(), *first)?),
+        };
+        let note = dir.log().join(layout::CHECKPOINT);
+        let checkpoint = note.exists().then(|| read_secret(&note)).transpose()?;
+        Ok::<_, Box<dyn std::error::Error + Send + Sync>>(BackupParts {
+            checkpoint: checkpoint.map(|text| text.as_str().to_owned()),
+            trust: read_secret(&dir.trust_policy())?.as_str().to_owned(),
+            segments,
+            edge,
+            payloads_expired_before: Some(expired_before(&dir.log())).filter(|index| *index > 0),
+        })
+    });
+    let parts = read.await.map_err(|_panicked| AdminApiError::Internal)?;
+    let parts = parts.map_err(|error| {
+        tracing::error!(%error, "cannot read the audit log's files");
+        AdminApiError::Log
+    })?;
+    respond::object(StatusCode::OK, &parts, None)
+}
+
+/// Streams the replicated state (grants, policies, servers and quotas), including every change that
+/// was acknowledged before this request. Before the state is sent, its digest is recorded and
+/// covered by a signed checkpoint.
+pub(crate) async fn state(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+) -> Result<Response, AdminApiError> {
+    // Record the access first, because the state includes the grants' day keys.
+    evidence::told(&context, &admin, "backup", String::new()).await?;
+    respond::catch_up(&context).await?;
+    // `backup create` warns about the keys that stay plaintext.
+    if let Err(error) = Box::pin(day_key_encryption::seal_all(
+        &context.vault,
+        &context.members,
+    ))
+    .await
+    {
+        tracing::debug!(%error, "the day keys were not sealed before a backup");
+    }
+    let (hash_sender, hash) = oneshot::channel();
+    let (sender, mut pieces) = mpsc::channel(1);
+    let stored = context.replica.stored().clone();
+    drop(tokio::task::spawn_blocking(move || {
+        if let Err(error) = stored.with_image(|image| send_state(image, hash_sender, &sender)) {
+            tracing::warn!(%error, "the state was not sent for a backup");
+            drop(sender.try_send(Err(error)));
+        }
+    }));
+    let hash = hash.await.map_err(|_failed| AdminApiError::Internal)?;
+    if context
+        .replica
+        .read(|state| state.version() >= SIGNED_BACKUPS)
+    {
+        evidence::told(&context, &admin, STATE_ACTION, state_query(hash)).await?;
+        wait_until_signed(&context).await?;
+    }
+    let pieces = stream::poll_fn(move |context| pieces.poll_recv(context));
+    Ok(octets(Body::from_stream(pieces)))
+}
+
+/// Reads the state twice, because it can be larger than memory: for its hash, and for the client.
+fn send_state(
+    image: &StateImage<'_>,
+    hash_sender: oneshot::Sender<Sha256>,
+    pieces: &mpsc::Sender<io::Result<Vec<u8>>>,
+) -> io::Result<()> {
+    let mut hash = Sha256::new();
+    image.write(|piece| {
+        hash.update(piece);
+        Ok(())
+    })?;
+    drop(hash_sender.send(hash));
+    image.write(|piece| {
+        let sent = Handle::current().block_on(pieces.send_timeout(Ok(piece), READ_WITHIN));
+        sent.map_err(|_| io::Error::other("the client stopped reading"))
+    })
+}
+
+/// Waits until this node has a signed checkpoint that covers all of its current records.
+async fn wait_until_signed(context: &AdminContext) -> Result<(), AdminApiError> {
+    let size = context
+        .replica
+        .read(|state| state.head().map_or(0, Head::size));
+    let mut signed = context.audit_log.signed.subscribe();
+    let covered = signed.wait_for(|signed| *signed >= size);
+    match tokio::time::timeout(SIGNED_WITHIN, covered).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(_)) | Err(_) => Err(AdminApiError::BackupNotSigned),
+    }
+}
+
+/// Streams a segment's file, as far as it has been written.
+pub(crate) async fn segment(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    first_index: Result<Path<u64>, PathRejection>,
+) -> Result<Response, AdminApiError> {
+    let Path(first_index) = first_index.map_err(|_no_number| AdminApiError::PathUnknown)?;
+    records::record_read_access(&context, &admin, format!("segment={first_index}")).await;
+    let permit = Arc::clone(&context.readers).try_acquire_owned();
+    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    let folder = context.identity.dir.log().join(layout::SEGMENTS);
+    let path = folder.join(layout::segment_name(first_index));
+    let opened = tokio::task::spawn_blocking(move || File::open(path)).await;
+    let file = opened.map_err(|_panicked| AdminApiError::Internal)?;
+    let file = file.map_err(|error| {
+        if error.kind() == io::ErrorKind::NotFound {
+            AdminApiError::PathUnknown
+        } else {
+            tracing::error!(%error, "cannot read an audit log segment");
+            AdminApiError::Log
+        }
+    })?;
+    Ok(transfer(file.take(u64::MAX), permit))
+}
+
+/// A range of a payload file, still encrypted. It is shorter if the file is, and empty if the file
+/// is missing: the client checks each payload against its record.
+pub(crate) async fn payloads(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    range: Result<Path<(u64, u64, u64)>, PathRejection>,
+) -> Result<Response, AdminApiError> {
+    let Path((file, at, bytes)) = range.map_err(|_no_numbers| AdminApiError::PathUnknown)?;
+    records::record_read_access(&context, &admin, format!("encrypted_payloads={file}")).await;
+    let permit = Arc::clone(&context.readers).try_acquire_owned();
+    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    let deadline = tokio::time::Instant::now() + PAYLOADS_WITHIN;
+    while let status = context.audit_log.cluster.payloads().status()
+        && !status.complete
+        && status.lacking == 0
+        && tokio::time::Instant::now() < deadline
+    {
+        tokio::time::sleep(PAYLOADS_CHECK_EVERY).await;
+    }
+    let folder = context.identity.dir.log().join(layout::PAYLOADS);
+    let opened = respond::blocking(move || {
+        let mut file = File::open(folder.join(layout::payload_name(file)))?;
+        file.seek(SeekFrom::Start(at.min(file.metadata()?.len())))?;
+        Ok::<_, io::Error>(file)
+    });
+    match opened.await? {
+        Ok(file) => Ok(transfer(file.take(bytes), permit)),
+        Err(error) => {
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::error!(file, %error, "cannot read a payload file for a backup");
+            }
+            Ok(octets(Body::empty()))
+        }
+    }
+}
+
+fn transfer(file: Take<File>, permit: OwnedSemaphorePermit) -> Response {
+    let pieces = stream::unfold(Some((file, permit)), |reading| async move {
+        match piece(reading?).await {
+            Ok(next) => next.map(|(bytes, reading)| (Ok(bytes), Some(reading))),
+            Err(error) => Some((Err(error), None)),
+        }
+    });
+    octets(Body::from_stream(pieces))
+}
+
+type FileInTransfer = (Take<File>, OwnedSemaphorePermit);
+
+/// Reads the next chunk; `None` at the end of the file.
+async fn piece((mut file, permit): FileInTransfer) -> io::Result<Option<(Bytes, FileInTransfer)>> {
+    let read = tokio::task::spawn_blocking(move || {
+        let mut bytes = Vec::with_capacity(CHUNK_BYTES);
+        let limit = u64::try_from(CHUNK_BYTES).unwrap_or(u64::MAX);
+        (&mut file).take(limit).read_to_end(&mut bytes)?;
+        Ok::<_, io::Error>((bytes, file))
+    });
+    let (bytes, file) = read.await.map_err(io::Error::other)??;
+    Ok((!bytes.is_empty()).then(|| (bytes.into(), (file, permit))))
+}
+
+fn octets(body: Body) -> Response {
+    let mut response = body.into_response();
+    let kind = HeaderValue::from_static("application/octet-stream");
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
+}

@@ -1,0 +1,86 @@
+//! Health and monitoring routes: `/healthz`, `/readyz`, `/metrics` and `/api/v1/status`.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::header::ACCEPT;
+use http::{HeaderMap, StatusCode};
+
+use tollbook_api as api;
+use tollbook_base::times;
+use tollbook_control::monitoring;
+use tollbook_export::metrics::to_prometheus_text;
+
+use crate::AdminContext;
+use crate::web::problem::AdminApiError;
+use crate::web::respond;
+
+const PLAIN: &str = "text/plain; charset=utf-8";
+const METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const OLDER_METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Liveness: the process is running. This does not mean that the node is ready for calls.
+pub(crate) async fn alive() -> Response {
+    respond::text(StatusCode::OK, PLAIN, "ok\n".to_owned())
+}
+
+/// Readiness: whether the node should receive calls, and if not, why.
+pub(crate) async fn ready(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let reasons = context.gateway.health.unready();
+    let ready = reasons.is_empty();
+    let status = if ready {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    respond::object(status, &api::Readiness { ready, reasons }, None)
+}
+
+pub(crate) async fn metrics(
+    State(context): State<Arc<AdminContext>>,
+    headers: HeaderMap,
+) -> Result<Response, AdminApiError> {
+    let text = respond::blocking(move || monitoring::metrics::text(&context.senders)).await?;
+    let accepts = |kind: &str| {
+        let mut values = headers.get_all(ACCEPT).iter().flat_map(|it| it.to_str());
+        values.any(|value| value.to_ascii_lowercase().contains(kind))
+    };
+    if accepts("text/plain") && !accepts("application/openmetrics-text") {
+        let text = to_prometheus_text(&text);
+        return Ok(respond::text(StatusCode::OK, OLDER_METRICS, text));
+    }
+    Ok(respond::text(StatusCode::OK, METRICS, text))
+}
+
+pub(crate) async fn status(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let not_ready = context
+        .gateway
+        .health
+        .unready()
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
+    let status = context.replica.read(|state| {
+        let applied = state.applied();
+        api::HealthReport {
+            origin: state.genesis().map(|genesis| genesis.origin.clone()),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            applied: applied.map_or(0, |applied| applied.log_index),
+            term: applied.map_or(0, |applied| applied.term),
+            records: state.head().map_or(0, tollbook_audit::Head::size),
+            now: times::time(state.now()),
+            servers: state.servers().count(),
+            policies: state.policies().count(),
+            grants: state.grants().count(),
+            open_calls: state.open_count(),
+            signed: *context.audit_log.signed.borrow(),
+            not_ready,
+        }
+    });
+    respond::object(StatusCode::OK, &status, None)
+}

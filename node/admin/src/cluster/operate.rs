@@ -1,0 +1,119 @@
+//! Routes for operating one node: its settings, its health and its process log.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api::{BackupRecorded, ClusterHealth, Diagnoses, DiagnosisLevel, NodeHealth};
+use tollbook_audit::Head;
+use tollbook_base::times::time;
+use tollbook_control::{doctor, process_log};
+use tollbook_gate::outage_check;
+use tollbook_state::Micros;
+
+use super::handlers;
+use crate::AdminContext;
+use crate::web::guard::Actor;
+use crate::web::problem::AdminApiError;
+use crate::web::respond;
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, AdminApiError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_panicked| AdminApiError::Internal)
+}
+
+pub(crate) async fn settings(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let settings = blocking(move || context.reloader.settings()).await?;
+    respond::object(StatusCode::OK, &settings, None)
+}
+
+pub(crate) async fn reload(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+) -> Result<Response, AdminApiError> {
+    let reloaded = blocking(move || context.reloader.reload(&admin.0)).await??;
+    respond::object(StatusCode::OK, &reloaded, None)
+}
+
+pub(crate) async fn health(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    outage_check::check(&context.gateway).await;
+    let reports = context.probe.ask_all().await;
+    let findings = doctor::quick(&context.probe, &reports);
+    let nodes = handlers::shown(&context, &reports).nodes.into_iter();
+    let nodes = nodes.map(|node| NodeHealth {
+        ready: node.up && node.not_ready.is_empty(),
+        name: node.name,
+        role: node.role,
+        up: node.up,
+        lag: node.lag,
+        calls: node.calls,
+        disk_free: node.disk_free,
+        version: node.version,
+    });
+    let expires = context
+        .gateway
+        .door
+        .tls()
+        .map(|tls| tls.validity().1.saturating_mul(1_000_000));
+    let last_backup = reports
+        .values()
+        .filter_map(|node| node.last_backup_us)
+        .max();
+    let signed = *context.audit_log.signed.borrow();
+    let health = ClusterHealth {
+        degraded: findings
+            .iter()
+            .any(|one| one.level == DiagnosisLevel::Error),
+        node: context.identity.config.node.name.clone(),
+        origin: context.identity.config.cluster.origin.clone(),
+        url: context.gateway.door.base_url.clone(),
+        certificate_expires: expires.map(Micros).map(time),
+        records: context
+            .replica
+            .read(|state| state.head().map_or(0, Head::size)),
+        signed,
+        last_backup: last_backup.map(Micros).map(time),
+        nodes: nodes.collect(),
+        findings,
+    };
+    respond::object(StatusCode::OK, &health, None)
+}
+
+pub(crate) async fn diagnose(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    // A diagnosis syncs the disk and connects to every server, so only a few may run at once.
+    let permit = Arc::clone(&context.readers).try_acquire_owned();
+    let _permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    outage_check::check(&context.gateway).await;
+    let findings = doctor::thorough(&context.probe, &context.reloader).await;
+    respond::object(StatusCode::OK, &Diagnoses { findings }, None)
+}
+
+pub(crate) async fn recent_log() -> Response {
+    respond::text(
+        StatusCode::OK,
+        "text/plain; charset=utf-8",
+        process_log::recent(),
+    )
+}
+
+/// Records the time of a backup. Only the backup command knows that it is complete and verified.
+pub(crate) async fn backup_completed(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let identity = Arc::clone(&context.identity);
+    let now = identity.clock.wall();
+    let recorded = blocking(move || identity.dir.record_backup(now)).await?;
+    recorded.map_err(AdminApiError::BackupTime)?;
+    *context.identity.last_backup.lock() = Some(now);
+    respond::object(StatusCode::OK, &BackupRecorded { time: time(now) }, None)
+}

@@ -1,0 +1,508 @@
+//! Describes commands as a plan: what each would change in a state, and whether it widens access.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use tollbook_api::PlanAction::{Add, Change, Remove};
+use tollbook_api::{GrantBinding, GrantConfig, PlanItem};
+use tollbook_audit::hex;
+use tollbook_base::times::time;
+use tollbook_state::command::{
+    AdminCommand, CaptureSetting, Command, ConsoleCommand, ExportCommand, GrantId, GrantPut,
+    GrantRotate, LegalHold, Micros, OAuthCommand, OnChange, PartCommand, ProposedChange,
+    RoleAssignment, SenderCommand, ServerId, ToolCommand, ToolHashes, Upstream, VaultCommand,
+};
+use tollbook_state::{Account, Grant, State};
+
+use super::export;
+use super::items::{compared, field_lines, item, unknown, weakening};
+use crate::policies::describe::{PolicyTexts, sso_policies};
+use crate::servers::{self, secrets};
+use crate::{audit, destinations, retention, roles};
+
+/// The state before the commands, and the objects that they add or remove.
+struct Describer<'a> {
+    state: &'a State,
+    new_servers: BTreeMap<ServerId, &'a str>,
+    new_grants: BTreeMap<GrantId, &'a str>,
+    removed_parts: BTreeSet<(GrantId, ServerId)>,
+    policies: PolicyTexts<'a>,
+}
+
+pub(crate) fn plan(state: &State, commands: &[Command]) -> Vec<PlanItem> {
+    let puts = commands.iter().filter_map(servers::operations::put_by);
+    let grants = commands.iter().filter_map(|one| {
+        let Command::GrantPut(put) = one else {
+            return None;
+        };
+        Some((put.grant, &*put.label))
+    });
+    let removed_parts = commands.iter().filter_map(|one| {
+        if let Command::Parts(inner) = one
+            && let PartCommand::Remove { grant, server, .. } = &**inner
+        {
+            Some((*grant, *server))
+        } else {
+            None
+        }
+    });
+    let describer = Describer {
+        state,
+        policies: PolicyTexts::new(state, commands),
+        removed_parts: removed_parts.collect(),
+        new_grants: grants.collect(),
+        new_servers: puts.map(|(put, _)| (put.server, &*put.name)).collect(),
+    };
+    let items = commands.iter().filter_map(|one| describer.command(one));
+    items.collect()
+}
+
+/// The field of a server's definition that a plan would not show in full, if there is one.
+pub(crate) fn hidden_field(upstream: &Upstream) -> Option<String> {
+    let mut config = export::server(upstream, OnChange::Hold);
+    let variables = if let Upstream::Stdio { environment, .. } = upstream {
+        environment.len()
+    } else {
+        0
+    };
+    if config.headers.len() < upstream.headers().len() {
+        Some("headers".to_owned())
+    } else if config.env.len() < variables {
+        Some("env".to_owned())
+    } else {
+        secrets::hide(&mut config).pop().map(|path| path.join("."))
+    }
+}
+
+fn parsed(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_default()
+}
+
+/// Formats the end of a period that starts only when the change is approved.
+fn postponed(end: Micros) -> String {
+    format!("{}, plus the time that this request waits", time(end))
+}
+
+fn pruning(before: u64, since: Option<Micros>) -> PlanItem {
+    let details = since.map(|since| format!("the audit log then begins at about {}", time(since)));
+    item(
+        Remove,
+        "audit records before",
+        &before.to_string(),
+        Vec::from_iter(details),
+    )
+}
+
+fn hold_lines(hold: &LegalHold) -> Vec<String> {
+    field_lines(&json!({
+        "users": hold.users,
+        "from": hold.from.map(time),
+        "until": hold.until.map(time),
+        "reason": hold.reason,
+    }))
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "other commands are no changes"
+)]
+impl Describer<'_> {
+    fn command(&self, command: &Command) -> Option<PlanItem> {
+        if let Some((put, mode)) = servers::operations::put_by(command) {
+            return Some(servers::describe::server(self.state, put, mode));
+        }
+        let plain = |action, kind, name: &str| item(action, kind, name, Vec::new());
+        Some(match command {
+            Command::ServerRemove { server, .. } => {
+                plain(Remove, "server", self.server_name(server))
+            }
+            Command::PolicyPut(put) => self.policies.put(put),
+            Command::PolicyRemove { name, .. } => self.policies.removal(name),
+            Command::Shadow(inner) => self.policies.shadow(inner),
+            Command::Sender(inner) => self.sender(inner),
+            Command::GrantPut(put) => self.grant(put),
+            Command::GrantRevoke { grant, .. } => plain(Remove, "grant", &self.grant_name(grant)),
+            Command::GrantRotate(rotate) => self.rotation(rotate),
+            Command::JoinTokenPut(put) => {
+                let details = vec![
+                    "a node that joins gets the cluster's keys".to_owned(),
+                    format!("expires: {}", postponed(put.expires)),
+                ];
+                item(Add, "join token", "", details)
+            }
+            Command::CapturePut { setting, .. } => self.capture(*setting),
+            Command::Erase { grant, day, .. } => {
+                audit::describe::of_grant(self.state, *grant, *day)
+            }
+            Command::User(inner) => audit::describe::of_user(self.state, inner),
+            Command::Prune { pruned, .. } => pruning(pruned.before, None),
+            Command::PruneBefore { pruned, since, .. } => pruning(pruned.before, Some(*since)),
+            Command::Vault(VaultCommand::CredentialPut(put)) => {
+                let uses =
+                    servers::describe::credential_uses(self.state, &put.name, put.owner.as_deref());
+                let action = if put.expected == 0 { Add } else { Change };
+                item(action, "credential", &put.name, uses)
+            }
+            Command::Vault(VaultCommand::RecoveryShown { .. }) => {
+                let details = vec!["it is never shown again; check that it is stored".to_owned()];
+                item(Remove, "recovery key", "", details)
+            }
+            Command::Console(inner) => return self.console(inner),
+            Command::Tools(inner) => self.tools(inner),
+            Command::OAuth(inner) => self.oauth(inner),
+            Command::Admin(inner) => self.admin(inner),
+            Command::Export(inner) => self.export(inner),
+            Command::Parts(inner) => self.part(inner)?,
+            Command::Vault(VaultCommand::CredentialRemove { name, owner, .. }) => {
+                let result = "a destination stops working without it";
+                let uses = servers::describe::credential_uses(self.state, name, owner.as_deref());
+                weakening("credential", name, result, uses)
+            }
+            _ => unknown(),
+        })
+    }
+
+    fn console(&self, command: &ConsoleCommand) -> Option<PlanItem> {
+        Some(match command {
+            ConsoleCommand::Propose(_, ProposedChange::Policy(put), _) => self.policies.put(put),
+            ConsoleCommand::Propose(_, ProposedChange::Setting(_, new), _) => {
+                let old = self.state.two_person();
+                let details = vec![format!("{} -> {}", old.name(), new.name())];
+                PlanItem {
+                    widens: *new < old,
+                    ..item(Change, "setting", "two_person", details)
+                }
+            }
+            // The link is part of the preceding grant's item.
+            ConsoleCommand::TicketPut(_) => return None,
+            _ => unknown(),
+        })
+    }
+
+    fn tools(&self, command: &ToolCommand) -> PlanItem {
+        match command {
+            ToolCommand::RolePut { staff, .. } => {
+                self.role(staff, self.state.role_servers(&staff.user))
+            }
+            ToolCommand::RoleRemove { user, .. } if self.state.has_role_rules() => {
+                let rules = self.sso_rules().unwrap_or_default();
+                let rules = field_lines(&json!({"sso.roles": rules.get("roles")}));
+                weakening(
+                    "role",
+                    user,
+                    "the SSO rules then decide the user's role",
+                    rules,
+                )
+            }
+            ToolCommand::RoleRemove { user, .. } => item(Remove, "role", user, Vec::new()),
+            ToolCommand::Accept { server, tools, .. } => self.accepted(*server, |name, _| {
+                tools.is_empty() || tools.iter().any(|tool| tool == name)
+            }),
+            ToolCommand::AcceptDefinitions {
+                server,
+                definitions,
+                ..
+            } => self.accepted(*server, |_, hash| definitions.contains(hash)),
+            ToolCommand::Review {
+                account,
+                label,
+                reason,
+                ..
+            } => {
+                let name = match account {
+                    Account::Ownerless(grant) => self.grant_name(grant),
+                    Account::Owner(user) => user.clone(),
+                    _ => String::new(),
+                };
+                let details = vec![format!("{label}: reset to 0"), format!("reason: {reason}")];
+                item(Change, "label counter of", &name, details)
+            }
+            _ => unknown(),
+        }
+    }
+
+    fn oauth(&self, command: &OAuthCommand) -> PlanItem {
+        match command {
+            OAuthCommand::RulesPut { text, .. } => {
+                let mut item = compared("SSO rules", "", self.sso_rules().as_ref(), &parsed(text));
+                for policy in sso_policies(text) {
+                    self.policies.attach(&mut item, &policy);
+                }
+                item
+            }
+            OAuthCommand::OwnerAllow { owner, .. } => {
+                item(Change, "user", owner, vec!["may sign in again".to_owned()])
+            }
+            OAuthCommand::ConnectorPut { connector, .. } => {
+                let name = self.server_name(&connector.server);
+                let settings = parsed(&connector.settings);
+                let mut item = compared("upstream OAuth of server", name, None, &settings);
+                let accounts = if connector.each_owner {
+                    "one for each user"
+                } else {
+                    "shared"
+                };
+                item.details.push(format!("accounts: {accounts}"));
+                item
+            }
+            _ => unknown(),
+        }
+    }
+
+    fn admin(&self, command: &AdminCommand) -> PlanItem {
+        match command {
+            AdminCommand::RoleAssign { role, .. } => self.role(&role.staff, &role.servers),
+            AdminCommand::UserRename { from, to, .. } => {
+                item(Change, "user", from, vec![format!("name: {from} -> {to}")])
+            }
+            AdminCommand::ToolsPin { server, hashes, .. } => self.pinned(*server, hashes),
+            AdminCommand::ToolReject { server, hash, .. } => {
+                servers::describe::rejected(self.state, *server, self.server_name(server), hash)
+            }
+            _ => unknown(),
+        }
+    }
+
+    fn export(&self, command: &ExportCommand) -> PlanItem {
+        match command {
+            ExportCommand::DestinationPut {
+                name,
+                settings,
+                skips_existing,
+                ..
+            } => {
+                let old = self.state.destination(name);
+                let old = old.map(|old| destinations::operations::config(&old.settings));
+                let mut new = destinations::operations::config(settings);
+                new.skip_existing = *skips_existing && old.is_none();
+                compared("destination", name, old.as_ref(), &new)
+            }
+            ExportCommand::DestinationRemove { name, .. } => {
+                let old = self.state.destination(name);
+                let settings =
+                    field_lines(&old.map(|old| destinations::operations::config(&old.settings)));
+                weakening("destination", name, "nothing more is sent to it", settings)
+            }
+            ExportCommand::RetentionPut { retention_us, .. } => {
+                let [old, new] = [self.state.retention_us(), *retention_us];
+                let line = format!(
+                    "{} -> {}",
+                    retention::operations::written(old),
+                    retention::operations::written(new)
+                );
+                let mut item = item(Change, "setting", "retention", vec![line]);
+                item.widens = new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX);
+                let result = "older audit records are deleted permanently";
+                item.details.extend(item.widens.then(|| result.to_owned()));
+                item
+            }
+            ExportCommand::HoldPut { hold, .. } => PlanItem {
+                widens: false,
+                ..item(Add, "legal hold", &hold.name, hold_lines(hold))
+            },
+            ExportCommand::HoldRemove { name, .. } => {
+                let hold = self.state.legal_holds().find(|hold| hold.name == *name);
+                let terms = hold.map(hold_lines).unwrap_or_default();
+                weakening(
+                    "legal hold",
+                    name,
+                    "what it covers can be deleted again",
+                    terms,
+                )
+            }
+            ExportCommand::PruneUnexported {
+                pruned,
+                since,
+                reason,
+                ..
+            } => {
+                let result = format!("exports never get the records that they lack: {reason}");
+                let item = pruning(pruned.before, Some(*since));
+                weakening(&item.kind, &item.name, &result, item.details)
+            }
+            _ => unknown(),
+        }
+    }
+
+    fn sso_rules(&self) -> Option<Value> {
+        self.state.sign_in_rules().map(|rules| parsed(&rules.text))
+    }
+
+    fn accepted(&self, server: ServerId, is_meant: impl Fn(&str, &[u8; 32]) -> bool) -> PlanItem {
+        self.pinned(
+            server,
+            &servers::describe::accepted(self.state, server, is_meant),
+        )
+    }
+
+    fn pinned(&self, server: ServerId, new: &ToolHashes) -> PlanItem {
+        servers::describe::pinned(self.state, server, self.server_name(&server), new)
+    }
+
+    fn server_name(&self, id: &ServerId) -> &str {
+        let stored = self.state.server(id).map(|server| &*server.name);
+        self.new_servers.get(id).copied().or(stored).unwrap_or("?")
+    }
+
+    fn grant_name(&self, id: &GrantId) -> String {
+        let by_id = || String::from_utf8_lossy(&id.0).into_owned();
+        let stored = self.state.grant(id).map(|one| &*one.label);
+        let name = stored.or_else(|| self.new_grants.get(id).copied());
+        name.map_or_else(by_id, str::to_owned)
+    }
+
+    fn sender(&self, command: &SenderCommand) -> PlanItem {
+        let SenderCommand::Bind { grant, binding, .. } = command else {
+            return unknown();
+        };
+        let old = self.state.binding(grant).map(GrantBinding::from);
+        PlanItem {
+            widens: old.is_some(),
+            ..compared(
+                "binding of grant",
+                &self.grant_name(grant),
+                old.as_ref(),
+                &binding.into(),
+            )
+        }
+    }
+
+    fn grant(&self, put: &GrantPut) -> PlanItem {
+        let old = self.state.grant(&put.grant);
+        let new = GrantConfig {
+            server: Some(&put.server)
+                .filter(|id| **id != ServerId::ALL)
+                .map_or("", |id| self.server_name(id))
+                .to_owned(),
+            servers: None,
+            policy: put.policy.clone(),
+            owner: put.owner.clone(),
+            expires: put.expires.map(time),
+            // A change of the binding is an item of its own.
+            binding: None,
+        };
+        let before = old.map(|old| GrantConfig {
+            binding: None,
+            ..export::own_terms(self.state, old)
+        });
+        let mut item = compared("grant", &put.label, before.as_ref(), &new);
+        let is_wider = old.is_none_or(|old| old.policy != put.policy || put.expires > old.expires);
+        item.widens = false;
+        if let Some(policy) = put.policy.as_ref().filter(|_| is_wider) {
+            item.widens = true;
+            self.policies.attach(&mut item, policy);
+            let former = old.and_then(|old| old.policy.as_ref());
+            if let Some(former) = former.filter(|former| *former != policy) {
+                self.policies.attach_differences(&mut item, former, policy);
+            }
+        }
+        if let Some(old) = old.filter(|old| put.expires > old.expires) {
+            self.further_servers(&mut item, old);
+        }
+        item
+    }
+
+    /// Adds the other servers that a grant's token gives access to, unless the plan has items for
+    /// them.
+    fn further_servers(&self, item: &mut PlanItem, grant: &Grant) {
+        for (_, part) in self.state.parts_of(grant) {
+            if part.id != grant.id
+                && !self.new_grants.contains_key(&part.id)
+                && !self.removed_parts.contains(&(grant.id, part.server))
+                && let Some(policy) = &part.policy
+            {
+                let server = self.server_name(&part.server);
+                item.details
+                    .push(format!("also for server {server}, under policy {policy}"));
+                item.widens = true;
+                self.policies.attach(item, policy);
+            }
+        }
+    }
+
+    fn rotation(&self, rotate: &GrantRotate) -> PlanItem {
+        let details = vec![
+            "a new token, which the author has".to_owned(),
+            format!("the old token expires: {}", postponed(rotate.overlap_until)),
+        ];
+        let mut item = item(Change, "grant", &self.grant_name(&rotate.grant), details);
+        if let Some(grant) = self.state.grant(&rotate.grant) {
+            item.details
+                .extend(field_lines(&export::grant(self.state, grant)));
+            let parts = self.state.parts_of(grant);
+            for policy in parts.filter_map(|(_, part)| part.policy.as_ref()) {
+                self.policies.attach(&mut item, policy);
+            }
+        }
+        item
+    }
+
+    fn part(&self, command: &PartCommand) -> Option<PlanItem> {
+        let name =
+            |grant, server| format!("{}: {}", self.grant_name(grant), self.server_name(server));
+        Some(match command {
+            PartCommand::Add {
+                grant,
+                owner,
+                part,
+                prefix,
+                ..
+            } => {
+                let action = if part.id == *grant { Change } else { Add };
+                let terms = json!({"owner": owner, "policy": part.policy, "prefix": prefix});
+                let mut item = item(
+                    action,
+                    "server of grant",
+                    &name(grant, &part.server),
+                    field_lines(&terms),
+                );
+                item.widens = action == Add && part.policy.is_some();
+                if let Some(policy) = part.policy.as_ref().filter(|_| action == Add) {
+                    self.policies.attach(&mut item, policy);
+                }
+                item
+            }
+            PartCommand::Remove { grant, server, .. } => {
+                item(Remove, "server of grant", &name(grant, server), Vec::new())
+            }
+            PartCommand::SsoServers { .. } => return None,
+        })
+    }
+
+    fn role(&self, staff: &RoleAssignment, servers: &[String]) -> PlanItem {
+        let old = self.state.role_assignment_of(&staff.user);
+        let old_servers = self.state.role_servers(&staff.user);
+        let before = old.map(|old| export::role(old, old_servers));
+        let mut item = compared(
+            "role",
+            &staff.user,
+            before.as_ref(),
+            &export::role(staff, servers),
+        );
+        if roles::operations::is_usable(staff.token)
+            && old.is_none_or(|old| old.token != staff.token)
+        {
+            // The approver can ask the user whether this is the hash of their own token.
+            item.details
+                .push(format!("token hash: {}", hex(&staff.token.0)));
+        } else if let Some(old) = old {
+            item.widens =
+                old.role != staff.role || old_servers != servers || old.expires < staff.expires;
+        }
+        item
+    }
+
+    fn capture(&self, new: CaptureSetting) -> PlanItem {
+        let old = self.state.capture();
+        let (before, after) = (Some(export::capture(old)), export::capture(new));
+        let mut item = compared("setting", "capture", before.as_ref(), &after);
+        let is_shorter = new.retention_us < old.retention_us;
+        if is_shorter {
+            item.details
+                .push("older payloads are deleted for good".to_owned());
+        }
+        item.widens = is_shorter || new.level < old.level || new.limit_bytes < old.limit_bytes;
+        item
+    }
+}

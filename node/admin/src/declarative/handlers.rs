@@ -1,0 +1,154 @@
+//! `/api/v1/configuration`: exports the configuration, and plans and applies a wanted one.
+//!
+//! The planner turns a wanted configuration into commands, which are committed as one change set.
+//! The plan that a user reads is derived from those commands, for its author and its approver
+//! alike.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api::{ConfigurationApplied, PlanRequest};
+use tollbook_state::command::{CHANGE_SETS, ChangeKind, ChangeSet, PlanOrigin, ProposedChange};
+use tollbook_state::{CommandResult, State as ClusterState};
+
+use super::export;
+use super::plan::{self, PlanContext, PlannedChanges};
+use crate::change::{checks, submit};
+use crate::web::guard::Actor;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
+use crate::{AdminContext, credentials, sso};
+
+/// The size limit of a request that carries a whole configuration.
+const REQUEST_BYTES_MAX: usize = 32 << 20;
+
+type WantedConfiguration = JsonBody<PlanRequest, REQUEST_BYTES_MAX>;
+
+/// Runs `work` on a copy of the configuration, so that calls do not wait for it.
+pub(crate) async fn on_copy<T: Send + 'static>(
+    context: &AdminContext,
+    work: impl FnOnce(&ClusterState) -> T + Send + 'static,
+) -> Result<T, AdminApiError> {
+    // One at a time, because each copy takes memory.
+    let turn = Arc::clone(&context.planning).acquire_owned().await;
+    respond::catch_up(context).await?;
+    let replica = context.replica.clone();
+    let on_copy = move || {
+        let _turn = turn;
+        work(&replica.read(ClusterState::without_calls))
+    };
+    respond::blocking(on_copy).await
+}
+
+pub(crate) async fn show(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let now = respond::now(&context);
+    let exported = on_copy(&context, move |state| export::configuration(state, now));
+    respond::object(StatusCode::OK, &exported.await?, None)
+}
+
+pub(crate) async fn plan(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(request): WantedConfiguration,
+) -> Result<Response, AdminApiError> {
+    let planned = planned(&context, &admin, request).await?;
+    respond::object(StatusCode::OK, &planned.plan, None)
+}
+
+pub(crate) async fn apply(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(request): WantedConfiguration,
+) -> Result<Response, AdminApiError> {
+    submit::check_version(&context, CHANGE_SETS)?;
+    let (reviewed, source) = (request.plan.clone(), request.source.clone());
+    if let Some(source) = &source {
+        checks::reason(source).map_err(|_| AdminApiError::Source)?;
+    }
+    let mut planned = planned(&context, &admin, request).await?;
+    if reviewed.is_some_and(|id| !id.eq_ignore_ascii_case(&planned.plan.id)) {
+        return Err(AdminApiError::PlanOutdated);
+    }
+    let request = if planned.commands.is_empty() {
+        None
+    } else {
+        commit(&context, &admin, &mut planned, source).await?
+    };
+    let status = request
+        .as_ref()
+        .map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
+    let applied = ConfigurationApplied {
+        plan: planned.plan,
+        request,
+        grants: planned.issued,
+    };
+    respond::object(status, &applied, None)
+}
+
+async fn planned(
+    context: &AdminContext,
+    admin: &Actor,
+    request: PlanRequest,
+) -> Result<PlannedChanges, AdminApiError> {
+    let plan_context = PlanContext {
+        actor: admin.0.clone(),
+        now: respond::now(context),
+        stdio: context.gateway.servers.mode(),
+        data_url: context.gateway.door.base_url.clone(),
+        sso_url: context.broker.sso.url.clone(),
+        labels: context.gateway.labels_of_other_policies("").await,
+    };
+    let planned = on_copy(context, move |state| {
+        plan::plan(state, &plan_context, &request)
+    })
+    .await??;
+    for command in &planned.commands {
+        credentials::handlers::check_assigned_certificate(context, command)?;
+    }
+    Ok(planned)
+}
+
+/// Returns the ID of the approval request if the changes must wait.
+async fn commit(
+    context: &AdminContext,
+    admin: &Actor,
+    planned: &mut PlannedChanges,
+    source: Option<String>,
+) -> Result<Option<String>, AdminApiError> {
+    if let Some(rules) = planned.rules.take() {
+        sso::handlers::check_provider(context, rules).await?;
+    }
+    submit::create_keys(context, admin, planned.keys).await?;
+    let count = planned.plan.changes.len();
+    let mut title = format!("apply {count} change{}", if count == 1 { "" } else { "s" });
+    if let Some(source) = &source {
+        title += &format!(" from {source}");
+    }
+    let origin = PlanOrigin {
+        basis: planned.basis,
+        source: source.unwrap_or_default(),
+    };
+    let set = ChangeSet::new(admin.0.clone(), title, Some(origin), &planned.commands);
+    let proposed = submit::propose(context, ProposedChange::Set(set), ChangeKind::Change).await;
+    let (result, request) = proposed.map_err(AdminApiError::of_apply)?;
+    if request.is_some() {
+        return Ok(request);
+    }
+    if matches!(
+        result,
+        CommandResult::Stale
+            | CommandResult::Conflict { .. }
+            | CommandResult::NotFound
+            | CommandResult::InUse { .. }
+    ) {
+        return Err(AdminApiError::PlanOutdated);
+    }
+    problem::done(result)?;
+    submit::follow_up(context, &planned.commands).await;
+    Ok(None)
+}

@@ -1,0 +1,297 @@
+//! The planner: compares a wanted configuration with the state, and produces the commands that
+//! close the gap. It reports all errors at once, each with the place that it is about.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sha2::{Digest as _, Sha256};
+
+use tollbook_api::{
+    CaptureChange, CaptureConfig, Configuration, ConfigurationPlan, Finding, IssuedGrant,
+    PlanRequest, Severity,
+};
+use tollbook_audit::hex;
+use tollbook_base::units::{read_duration, read_size};
+use tollbook_control::config::StdioMode;
+use tollbook_identity::oauth::rules::Rules;
+use tollbook_state::command::{
+    ChangeKind, Command, ConsoleCommand, Micros, ProposedChange, ServerId, TwoPersonMode,
+};
+use tollbook_state::{State, limits};
+use tollbook_upstream::with_causes;
+
+use super::describe;
+use crate::capture;
+use crate::change::keys::KeysNeeded;
+use crate::web::problem::AdminApiError;
+
+/// The maximum number of errors in one response.
+const ERRORS_MAX: usize = 100;
+const ID_BYTES: usize = 8;
+/// The size limit of a plan's lines as JSON. An approval request contains them twice, and the CLI
+/// reads at most 64 MiB.
+const PLAN_BYTES_MAX: usize = 28 << 20;
+
+/// The planner's inputs other than the state.
+pub(crate) struct PlanContext {
+    pub(crate) actor: String,
+    pub(crate) now: Micros,
+    pub(crate) stdio: StdioMode,
+    pub(crate) data_url: String,
+    pub(crate) sso_url: Option<String>,
+    /// The data labels that active policies assign.
+    pub(crate) labels: BTreeSet<String>,
+}
+
+/// A plan, and what is needed to apply it.
+pub(crate) struct PlannedChanges {
+    pub(crate) plan: ConfigurationPlan,
+    pub(crate) commands: Vec<Command>,
+    /// The digest of the configuration that was planned against.
+    pub(crate) basis: [u8; 32],
+    pub(crate) issued: Vec<IssuedGrant>,
+    pub(crate) keys: KeysNeeded,
+    /// The SSO rules, if they change.
+    pub(crate) rules: Option<Rules>,
+}
+
+pub(crate) struct Planner<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) context: &'a PlanContext,
+    pub(crate) request: &'a PlanRequest,
+    pub(crate) wanted: &'a Configuration,
+    /// The IDs of the wanted servers, new ones included.
+    pub(crate) server_ids: BTreeMap<&'a str, ServerId>,
+    pub(crate) errors: Vec<Finding>,
+    pub(crate) planned: PlannedChanges,
+}
+
+pub(crate) fn plan(
+    state: &State,
+    context: &PlanContext,
+    request: &PlanRequest,
+) -> Result<PlannedChanges, AdminApiError> {
+    let wanted = &request.configuration;
+    let objects =
+        wanted.servers.len() + wanted.policies.len() + wanted.grants.len() + wanted.roles.len();
+    if request.prune && objects == 0 && !request.allow_empty {
+        return Err(AdminApiError::PruneAll);
+    }
+    let mut planner = Planner::new(state, context, request);
+    // Approvers can be removed only after the mode is relaxed, and must exist before it is raised.
+    planner.two_person(|new, old| new < old);
+    planner.servers();
+    let labels = planner.policies();
+    planner.shadows(&labels);
+    planner.grants();
+    planner.roles();
+    planner.sso();
+    planner.unlisted_objects();
+    planner.capture();
+    planner.destinations();
+    planner.retention();
+    planner.check_approvers();
+    planner.two_person(|new, old| new > old);
+    if planner.errors.is_empty() {
+        let commands = planner.planned.commands.len();
+        if commands > limits::SET_COMMANDS {
+            return Err(AdminApiError::PlanTooLarge(commands));
+        }
+        planner.describe();
+    }
+    let count = planner.errors.len();
+    if count > 0 {
+        planner.errors.truncate(ERRORS_MAX);
+        return Err(AdminApiError::Configuration(count, planner.errors));
+    }
+    Ok(planner.planned)
+}
+
+impl<'a> Planner<'a> {
+    fn new(state: &'a State, context: &'a PlanContext, request: &'a PlanRequest) -> Self {
+        let (basis, wanted) = (state.configuration_digest(), &request.configuration);
+        let files = serde_json::to_vec(&(wanted, request.prune)).unwrap_or_default();
+        let mut id = Sha256::new_with_prefix(basis).chain_update(files);
+        // The basis leaves out shadows, which matter only to files that manage them.
+        for shadow in state.shadows().filter(|_| wanted.shadows.is_some()) {
+            id.update(&shadow.name);
+            id.update(shadow.digest.0);
+        }
+        let id = id.finalize();
+        let plan = ConfigurationPlan {
+            id: hex(id.get(..ID_BYTES).unwrap_or_default()),
+            changes: Vec::new(),
+            unmanaged: Vec::new(),
+            warnings: Vec::new(),
+        };
+        Self {
+            state,
+            context,
+            request,
+            wanted,
+            server_ids: BTreeMap::new(),
+            errors: Vec::new(),
+            planned: PlannedChanges {
+                plan,
+                commands: Vec::new(),
+                basis,
+                issued: Vec::new(),
+                keys: KeysNeeded::default(),
+                rules: None,
+            },
+        }
+    }
+
+    /// Describes the commands. A plan is never truncated, so a plan that is too large for a client
+    /// is rejected.
+    fn describe(&mut self) {
+        let changes = describe::plan(self.state, &self.planned.commands);
+        let bytes = changes
+            .iter()
+            .map(|one| serde_json::to_vec(&one.lines()).map_or(0, |json| json.len()));
+        if bytes.sum::<usize>() > PLAN_BYTES_MAX {
+            let message = format!(
+                "the plan and its policies exceed the limit of {} MiB; apply the files in parts",
+                PLAN_BYTES_MAX >> 20
+            );
+            self.error(&["policies"], message);
+        }
+        self.planned.plan.changes = changes;
+    }
+
+    pub(crate) fn actor(&self) -> String {
+        self.context.actor.clone()
+    }
+
+    pub(crate) fn push(&mut self, command: impl Into<Command>) {
+        self.planned.commands.push(command.into());
+    }
+
+    pub(crate) fn warn(&mut self, warning: String) {
+        self.planned.plan.warnings.push(warning);
+    }
+
+    pub(crate) fn error(&mut self, path: &[&str], message: String) {
+        self.errors.push(Finding {
+            code: "configuration".to_owned(),
+            severity: Severity::Error,
+            line: 0,
+            column: 0,
+            end_line: 0,
+            end_column: 0,
+            pointer: pointer(path),
+            message,
+            help: None,
+        });
+    }
+
+    /// Returns the value, or records the error at `path`.
+    pub(crate) fn at<T>(&mut self, path: &[&str], result: Result<T, AdminApiError>) -> Option<T> {
+        result
+            .map_err(|refusal| self.error(path, with_causes(&refusal)))
+            .ok()
+    }
+
+    /// The ID of a server that exists after the change.
+    pub(crate) fn server(&mut self, path: &[&str], name: &str) -> Option<ServerId> {
+        let stored = self.state.server_by_name(name).map(|server| server.id);
+        let id = self.server_ids.get(name).copied();
+        let id = id.or_else(|| stored.filter(|_| !self.request.prune));
+        if id.is_none() {
+            self.missing(path, ("server", "servers"), name, stored.is_some());
+        }
+        id
+    }
+
+    /// Checks that a policy exists after the change.
+    pub(crate) fn policy(&mut self, path: &[&str], name: &str) {
+        let is_stored = self.state.policy(name).is_some();
+        if !self.wanted.policies.contains_key(name) && (self.request.prune || !is_stored) {
+            self.missing(path, ("policy", "policies"), name, is_stored);
+        }
+    }
+
+    fn missing(&mut self, path: &[&str], (kind, list): (&str, &str), name: &str, is_stored: bool) {
+        let why = if is_stored {
+            "is not in the files, so `--prune` would remove it"
+        } else {
+            "is neither in the files nor in the cluster"
+        };
+        self.error(
+            path,
+            format!("{kind} `{name}` {why}; add it under `{list}`"),
+        );
+    }
+
+    fn two_person(&mut self, is_due: fn(TwoPersonMode, TwoPersonMode) -> bool) {
+        let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
+        if let Some(mode) = wanted.filter(|mode| is_due(*mode, self.state.two_person())) {
+            let change = ProposedChange::Setting(self.actor(), mode);
+            self.push(ConsoleCommand::Propose(
+                String::new(),
+                change,
+                ChangeKind::Change,
+            ));
+        }
+    }
+
+    /// Rejects files that would leave too few approvers for two-person approval.
+    fn check_approvers(&mut self) {
+        let old = self.state.two_person();
+        let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
+        let (mode, left) = (wanted.unwrap_or(old), self.approvers_afterwards());
+        let is_worse = mode > old || left < self.state.approvers().count();
+        if mode != TwoPersonMode::Never && left < 2 && is_worse {
+            let message = "two-person approval requires at least two approvers whose roles have \
+                           not expired; add them under `roles`";
+            let path: &[&str] = if wanted.is_some() {
+                &["settings", "two_person"]
+            } else {
+                &["roles"]
+            };
+            self.error(path, message.to_owned());
+        }
+    }
+
+    fn capture(&mut self) {
+        let Some(wanted) = self
+            .wanted
+            .settings
+            .as_ref()
+            .and_then(|all| all.capture.as_ref())
+        else {
+            return;
+        };
+        let put =
+            capture_change(wanted).and_then(|change| capture::operations::put(self.state, &change));
+        if let Some((setting, keys)) = self.at(&["settings", "capture"], put)
+            && setting != self.state.capture()
+        {
+            self.planned.keys.add(keys);
+            let actor = self.actor();
+            self.push(Command::CapturePut { actor, setting });
+        }
+    }
+}
+
+fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminApiError> {
+    let limit = wanted.limit.as_deref().map(|text| {
+        read_size(text).ok_or(AdminApiError::Capture(
+            "`limit` must be a size such as `256KiB`",
+        ))
+    });
+    let retention = wanted.retention.as_deref().map(|text| {
+        let wrong = AdminApiError::Capture("`retention` must be a duration such as `90d`");
+        read_duration(text).map(|time| time.as_secs()).ok_or(wrong)
+    });
+    Ok(CaptureChange {
+        level: wanted.level.clone(),
+        limit_bytes: limit.transpose()?,
+        retention_seconds: retention.transpose()?,
+    })
+}
+
+/// Builds a JSON Pointer (RFC 6901).
+pub(crate) fn pointer(path: &[&str]) -> String {
+    let escaped = |name: &&str| format!("/{}", name.replace('~', "~0").replace('/', "~1"));
+    path.iter().map(escaped).collect()
+}

@@ -1,0 +1,44 @@
+//! Plans destinations and the audit log's retention.
+
+use tollbook_state::command::ExportCommand;
+
+use super::operations;
+use crate::declarative::plan::Planner;
+use crate::retention;
+
+impl Planner<'_> {
+    pub(crate) fn destinations(&mut self) {
+        for (name, wanted) in &self.wanted.destinations {
+            let put = operations::put(self.state, &self.context.actor, name, wanted);
+            if let Some(Some(put)) = self.at(&["destinations", name], put) {
+                self.push(put);
+            }
+            if let Some(credential) = &wanted.credential
+                && tollbook_control::config::is_name(credential)
+                && self.state.credential(None, credential).is_none()
+            {
+                self.warn(format!(
+                    "destination `{name}` fails until its credential is stored; run `tollbook \
+                     credential set {credential}`"
+                ));
+            }
+        }
+        for stored in self.state.destinations() {
+            if !self.wanted.destinations.contains_key(&stored.name) {
+                let (actor, name) = (self.actor(), stored.name.clone());
+                let remove = ExportCommand::DestinationRemove { actor, name };
+                self.unlisted("destination", &stored.name, remove.into());
+            }
+        }
+    }
+
+    pub(crate) fn retention(&mut self) {
+        let settings = self.wanted.settings.as_ref();
+        if let Some(wanted) = settings.and_then(|all| all.retention.as_deref()) {
+            let put = retention::operations::put(self.state, &self.context.actor, wanted);
+            if let Some(Some(put)) = self.at(&["settings", "retention"], put) {
+                self.push(put);
+            }
+        }
+    }
+}

@@ -1,0 +1,476 @@
+//! `/api/v1/grants`: creates, lists, extends, rotates and revokes grants.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use http::StatusCode;
+use uuid::Uuid;
+
+use tollbook_api::{
+    self as api, GrantBinding, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer,
+    GrantServerNew, GrantStatus, GrantTime, GrantTurn,
+};
+use tollbook_base::times;
+use tollbook_control::config::read_duration;
+use tollbook_gate::aggregate::list_status;
+use tollbook_gate::token::{Token, TokenClass};
+use tollbook_state::command::{
+    CONSOLE, ChangeKind, ChangeSet, Command, GrantId, GrantRotate, Micros, ProposedChange, ServerId,
+};
+use tollbook_state::{CommandResult, Grant, State as ClusterState};
+
+use super::grant_servers::{PartPlan, PartTerms};
+use super::operations::{self, GrantTerms, find, unknown, unrevoked, with_token};
+use crate::change::{checks, submit};
+use crate::web::guard::Actor;
+use crate::web::named_change::NamedChange;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
+use crate::{AdminContext, policies, servers};
+
+/// How long the previous token stays valid after a rotation, by default.
+const TOKEN_OVERLAP_DEFAULT: Duration = Duration::from_secs(3600);
+/// The maximum overlap that the state machine accepts.
+const OVERLAP_US_MAX: u64 = tollbook_state::limits::TOKEN_OVERLAP_US;
+
+pub(crate) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let mut grants = context.replica.read(|state| {
+        state
+            .grants()
+            .map(|grant| shown(&context, state, grant))
+            .collect::<Vec<_>>()
+    });
+    grants.sort_by(|one, other| (&one.name, &one.created).cmp(&(&other.name, &other.created)));
+    respond::object(StatusCode::OK, &grants, None)
+}
+
+pub(crate) async fn show(
+    State(context): State<Arc<AdminContext>>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    let found =
+        |state: &ClusterState| find(state, &name).map(|grant| shown(&context, state, grant));
+    let grant = context.replica.read(found)?;
+    respond::object(StatusCode::OK, &grant, Some(grant.revision))
+}
+
+pub(crate) async fn create(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(new): JsonBody<GrantNew>,
+) -> Result<Response, AdminApiError> {
+    checks::name("grant", &new.name)?;
+    if new.collect {
+        let url = context.broker.sso.url.as_ref();
+        url.ok_or(AdminApiError::SsoOff)?;
+        submit::check_version(&context, CONSOLE)?;
+    }
+    respond::catch_up(&context).await?;
+    let now = respond::now(&context);
+    let (server, server_name) = context.replica.read(|state| check_new(state, &new))?;
+    let expires = checks::expires(new.expires.as_deref(), now)?;
+    let terms = GrantTerms {
+        name: &new.name,
+        server,
+        policy: new.policy.as_deref(),
+        owner: new.owner.as_deref(),
+        expires,
+    };
+    let (put, token) = context
+        .replica
+        .read(|state| operations::create(state, &admin.0, &terms))?;
+    let link = new
+        .collect
+        .then(|| operations::link(GrantId(token.id()), now));
+    let (ticket, link) = link
+        .map(|(ticket, path)| (ticket, context.broker.url(&path)))
+        .unzip();
+    let more =
+        |state: &ClusterState| more_servers(state, &admin.0, (GrantId(token.id()), server), &new);
+    let mut commands = vec![put];
+    let bind = |state: &ClusterState| {
+        operations::bind(state, &admin.0, GrantId(token.id()), new.binding.as_ref())
+    };
+    commands.extend(context.replica.read(bind)?);
+    commands.extend(context.replica.read(more)?.into_iter().chain(ticket));
+    let (title, secret) = (
+        format!("create grant {}", new.name),
+        (!new.collect).then(|| token.expose()),
+    );
+    let waits = submit::unless_approval_is_needed(&context, &admin, title.clone(), &commands).await;
+    waits.map_err(|refusal| refusal.with_secrets(secret, link.as_deref()))?;
+    // If the client disconnects here, the grant exists but its token is lost.
+    commit_new(&context, &admin, (title, &commands), &new).await?;
+    context.probe.wait_until_applied().await;
+    let made = GrantMade {
+        id: token.id_text().to_owned(),
+        name: new.name,
+        server: server_name,
+        policy: new.policy,
+        owner: new.owner,
+        expires: Some(times::time(expires)),
+        token: secret.unwrap_or_default().to_owned(),
+        link,
+        endpoint: respond::endpoint(&context, server),
+        address: respond::endpoint(&context, ServerId::ALL),
+    };
+    respond::made(&format!("grants/{}", made.id), &made, 1)
+}
+
+/// Commits a new grant. It never exists without its binding, or with only some of its servers.
+async fn commit_new(
+    context: &AdminContext,
+    admin: &Actor,
+    (title, commands): (String, &[Command]),
+    new: &GrantNew,
+) -> Result<(), AdminApiError> {
+    let checked = |result| {
+        // The name was taken through another node between the check and the commit.
+        if let CommandResult::LabelTaken { .. } = result {
+            let name = new.name.clone();
+            return Err(AdminApiError::GrantNameTaken { name });
+        } else if result == CommandResult::NotFound {
+            return Err(servers::operations::unknown(new.server.clone()));
+        }
+        problem::done(result)
+    };
+    if new.more_servers.is_empty() && new.binding.is_none() {
+        for command in commands {
+            checked(context.replica.commit(command).await?)?;
+        }
+        return Ok(());
+    }
+    let set = ProposedChange::Set(ChangeSet::new(admin.0.clone(), title, None, commands));
+    match submit::propose(context, set, ChangeKind::Change).await? {
+        (result, None) => checked(result),
+        // Two-person approval was turned on in between.
+        (_, Some(_)) => Err(AdminApiError::Conflict { revision: 0 }),
+    }
+}
+
+fn part_terms<'a>(
+    state: &'a ClusterState,
+    new: &'a GrantServerNew,
+) -> Result<PartTerms<'a>, AdminApiError> {
+    let (server, policy) = (
+        servers::operations::find(state, &new.server)?,
+        new.policy.as_deref(),
+    );
+    policy.map_or(Ok(()), |policy| {
+        policies::operations::check_exists(state, policy)
+    })?;
+    Ok(PartTerms {
+        server: server.id,
+        name: &server.name,
+        policy,
+        prefix: new.prefix.as_deref(),
+    })
+}
+
+fn more_servers(
+    state: &ClusterState,
+    actor: &str,
+    (grant, server): (GrantId, ServerId),
+    new: &GrantNew,
+) -> Result<Vec<Command>, AdminApiError> {
+    let name = &servers::operations::find(state, &new.server)?.name;
+    let first = PartTerms {
+        server,
+        name,
+        policy: None,
+        prefix: None,
+    };
+    let mut plan = PartPlan::of_new(actor, grant, new.owner.as_deref(), Some(&first));
+    let add = |one| plan.add(state, &part_terms(state, one)?);
+    new.more_servers.iter().map(add).collect()
+}
+
+/// Adds a server to a grant. The grant's tokens stay valid.
+pub(crate) async fn add_server(
+    change: NamedChange,
+    JsonBody(new): JsonBody<GrantServerNew>,
+) -> Result<Response, AdminApiError> {
+    let verb = format!("add server {} to grant", checks::shortened(&new.server));
+    change_servers(change, &verb, |state, plan| {
+        plan.add(state, &part_terms(state, &new)?)
+    })
+    .await
+}
+
+/// Removes a server from a grant. The grant's tokens stay valid.
+pub(crate) async fn remove_server(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path((name, server)): Path<(String, String)>,
+) -> Result<Response, AdminApiError> {
+    let change = NamedChange::unconditional(context, admin, name);
+    let remove = |state: &ClusterState, plan: &mut PartPlan<'_>| {
+        plan.remove(state, servers::operations::find(state, &server)?.id)
+    };
+    change_servers(change, "remove a server from grant", remove).await
+}
+
+async fn change_servers(
+    change: NamedChange,
+    verb: &str,
+    make: impl FnOnce(&ClusterState, &mut PartPlan<'_>) -> Result<Command, AdminApiError>,
+) -> Result<Response, AdminApiError> {
+    let (grant, _) = change.target(with_token).await?;
+    let (context, actor) = (&change.context, &change.actor.0);
+    let command = context
+        .replica
+        .read(|state| make(state, &mut PartPlan::of(state, actor, &grant)))?;
+    change.commit(verb, &command, unknown, None).await?;
+    context.probe.wait_until_applied().await;
+    let revision = context
+        .replica
+        .read(|state| state.grant(&grant.id).map_or(0, |it| it.revision));
+    changed(change, &grant.id, revision)
+}
+
+/// Revokes a grant permanently. Safe to repeat.
+pub(crate) async fn revoke(change: NamedChange) -> Result<Response, AdminApiError> {
+    let target =
+        change.target(|state, name| find(state, name).map(|grant| (grant.id, grant.revision)));
+    let (grant, held_to) = target.await?;
+    let revoke = Command::GrantRevoke {
+        actor: change.actor.0.clone(),
+        grant,
+        expected: held_to,
+    };
+    let revision = change
+        .commit("revoke grant", &revoke, unknown, held_to)
+        .await?;
+    changed(change, &grant, revision)
+}
+
+/// Sets a grant's expiry, even if it has already expired. Its tokens do not change.
+pub(crate) async fn extend(
+    change: NamedChange,
+    JsonBody(time): JsonBody<GrantTime>,
+) -> Result<Response, AdminApiError> {
+    let (grant, held_to) = change.target(with_token).await?;
+    let expires = checks::expires(time.expires.as_deref(), respond::now(&change.context))?;
+    let put = operations::update(&change.actor.0, &grant, |put| put.expires = Some(expires));
+    let revision = change
+        .commit("extend grant", &put, unknown, held_to)
+        .await?;
+    change.context.probe.wait_until_applied().await;
+    changed(change, &grant.id, revision)
+}
+
+/// Assigns another policy to a grant. Its tokens stay valid.
+pub(crate) async fn set(
+    change: NamedChange,
+    JsonBody(GrantChange { policy }): JsonBody<GrantChange>,
+) -> Result<Response, AdminApiError> {
+    let target = change.target(|state, name| {
+        let grant = unrevoked(state, name)?;
+        if grant.0.server == ServerId::ALL {
+            let advice = "each of them has its own policy; choose one with `--server`";
+            return Err(AdminApiError::GrantServers(advice.to_owned()));
+        }
+        policies::operations::check_exists(state, &policy).and(Ok(grant))
+    });
+    let (grant, held_to) = target.await?;
+    let put = operations::update(&change.actor.0, &grant, |put| put.policy = Some(policy));
+    let revision = change
+        .commit("change grant", &put, unknown, held_to)
+        .await?;
+    change.context.probe.wait_until_applied().await;
+    changed(change, &grant.id, revision)
+}
+
+/// Replaces what the sender of a grant's token must prove.
+pub(crate) async fn bind(
+    change: NamedChange,
+    JsonBody(wanted): JsonBody<GrantBinding>,
+) -> Result<Response, AdminApiError> {
+    let (grant, held_to) = change.target(with_token).await?;
+    let bind =
+        |state: &ClusterState| operations::bind(state, &change.actor.0, grant.id, Some(&wanted));
+    let revision = match change.context.replica.read(bind)? {
+        Some(command) => {
+            change
+                .commit("change the binding of grant", &command, unknown, held_to)
+                .await?
+        }
+        None => grant.revision,
+    };
+    change.context.probe.wait_until_applied().await;
+    changed(change, &grant.id, revision)
+}
+
+/// Gives a grant a new token. The previous token stays valid for the requested overlap.
+pub(crate) async fn rotate(
+    change: NamedChange,
+    JsonBody(turn): JsonBody<GrantTurn>,
+) -> Result<Response, AdminApiError> {
+    let overlap = overlap(turn.overlap.as_deref())?;
+    let (grant, held_to) = change.target(with_token).await?;
+    let context = &change.context;
+    let token =
+        Token::generate_for(TokenClass::Grant, grant.id.0).map_err(|_| AdminApiError::Random)?;
+    // The state machine measures its limit from the replicated time, which may lag this clock.
+    let log_time = context.replica.read(ClusterState::now);
+    let latest = log_time.0.saturating_add(OVERLAP_US_MAX);
+    let overlap_until = Micros(respond::now(context).0.saturating_add(overlap).min(latest));
+    // Pass the revision, so that one of two concurrent rotations conflicts, instead of returning a
+    // token that has already been replaced.
+    let rotate = Command::GrantRotate(GrantRotate {
+        actor: change.actor.0.clone(),
+        grant: grant.id,
+        token: token.hash(),
+        overlap_until,
+        expected: Some(grant.revision),
+    });
+    // If the client disconnects here, the new token is lost, and the client must rotate again.
+    let revision = change
+        .commit("rotate grant", &rotate, unknown, held_to)
+        .await;
+    let revision = revision.map_err(|refusal| refusal.with_secrets(Some(token.expose()), None))?;
+    context.probe.wait_until_applied().await;
+    let rotated = GrantRotated {
+        id: token.id_text().to_owned(),
+        name: grant.label,
+        token: token.expose().to_owned(),
+        former_until: (overlap > 0).then(|| times::time(overlap_until)),
+        expires: grant.expires.map(times::time),
+        endpoint: respond::endpoint(context, grant.server),
+        revision,
+    };
+    respond::object(StatusCode::OK, &rotated, Some(revision))
+}
+
+/// Responds with the grant after a change.
+fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response, AdminApiError> {
+    let context = &change.context;
+    let shown = |state: &ClusterState| state.grant(id).map(|grant| shown(context, state, grant));
+    let grant = context
+        .replica
+        .read(shown)
+        .ok_or_else(|| unknown(change.name))?;
+    respond::object(StatusCode::OK, &grant, Some(revision))
+}
+
+/// Parses how long the previous token stays valid, in microseconds.
+pub(crate) fn overlap(text: Option<&str>) -> Result<u64, AdminApiError> {
+    let time = match text {
+        Some(text) => read_duration(text),
+        None => Some(TOKEN_OVERLAP_DEFAULT),
+    };
+    let micros = time.and_then(|time| u64::try_from(time.as_micros()).ok());
+    let micros = micros.filter(|micros| *micros <= OVERLAP_US_MAX);
+    micros.ok_or_else(|| AdminApiError::Overlap {
+        found: text.unwrap_or_default().chars().take(64).collect(),
+    })
+}
+
+/// Validates a new grant, and returns the ID and the name of its server.
+fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String), AdminApiError> {
+    checks::user(state, new.owner.as_deref())?;
+    let server = servers::operations::find(state, &new.server)?;
+    if state.grant_by_label(&new.name).is_some() {
+        let name = new.name.clone();
+        return Err(AdminApiError::GrantNameTaken { name });
+    }
+    if let Some(policy) = &new.policy {
+        policies::operations::check_exists(state, policy)?;
+    }
+    Ok((server.id, server.name.clone()))
+}
+
+pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant) -> api::Grant {
+    let now = context.replica.now().max(state.now());
+    let id = Uuid::from_bytes(grant.server.0).to_string();
+    let server = if grant.server == ServerId::ALL {
+        String::new()
+    } else {
+        id
+    };
+    let parent = state.parent_of(&grant.id).filter(|_| grant.is_part());
+    let parts = state.parts_of(grant).filter(|_| !grant.is_part());
+    let status = if grant.revoked_at.is_some() {
+        GrantStatus::Revoked
+    } else if grant.expires.is_some_and(|expires| now >= expires) {
+        GrantStatus::Expired
+    } else if grant.not_before.is_some_and(|from| now < from) {
+        GrantStatus::NotYet
+    } else {
+        GrantStatus::Live
+    };
+    api::Grant {
+        id: grant.id.0.iter().copied().map(char::from).collect(),
+        name: grant.label.clone(),
+        server: state
+            .server(&grant.server)
+            .map_or_else(|| server.clone(), |s| s.name.clone()),
+        policy: grant.policy.clone(),
+        owner: grant.owner.clone(),
+        expires: grant.expires.map(times::time),
+        endpoint: respond::endpoint(context, grant.server),
+        server_id: server,
+        status,
+        created: times::time(grant.created),
+        revoked: grant.revoked_at.map(times::time),
+        former_until: grant
+            .former
+            .filter(|former| now < former.until)
+            .map(|former| times::time(former.until)),
+        revision: grant.revision,
+        address: respond::endpoint(context, ServerId::ALL),
+        servers: parts
+            .map(|(prefix, part)| shown_server(context, state, &prefix, part))
+            .collect(),
+        parent: parent.map(|parent| parent.label.clone()),
+        binding: state.binding(&state.token_holder(grant).id).map(Into::into),
+    }
+}
+
+fn shown_server(
+    context: &AdminContext,
+    state: &ClusterState,
+    prefix: &str,
+    part: &Grant,
+) -> GrantServer {
+    let status = list_status(&context.gateway, state, part);
+    GrantServer {
+        prefix: prefix.to_owned(),
+        server: state
+            .server(&part.server)
+            .map(|it| it.name.clone())
+            .unwrap_or_default(),
+        policy: part.policy.clone(),
+        grant_id: String::from_utf8_lossy(&part.id.0).into_owned(),
+        tools: status.list.map(|(tools, _)| tools),
+        list_age_seconds: status.list.map(|(_, age)| age.as_secs()),
+        list_error: status.failure,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overlap_is_a_duration_of_at_most_thirty_days() {
+        const DAY_US: u64 = 86_400_000_000;
+        let cases = [
+            (None, Some(3_600_000_000)),
+            (Some("0s"), Some(0)),
+            (Some("30d"), Some(30 * DAY_US)),
+            (Some("31d"), None),
+            (Some("99999999999999d"), None),
+            (Some("2027-01-01T00:00:00Z"), None),
+            (Some("-1s"), None),
+            (Some(""), None),
+        ];
+        for (text, wanted) in cases {
+            assert_eq!(overlap(text).ok(), wanted, "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! The "My access" API on the SSO listener: self-service for a user's own grants. It calls the
+//! admin handlers with that user as the actor.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Extension, FromRequestParts, Path, State};
+use axum::response::{Redirect, Response};
+use axum::routing::{delete, get, post, put};
+use http::request::Parts;
+use http::{HeaderMap, Method, StatusCode};
+use serde_json::Value;
+
+use tollbook_api::{CredentialValue, GrantTurn, OwnGrant, SessionNew};
+use tollbook_clients::System;
+use tollbook_identity::tickets::TicketPurpose;
+use tollbook_state::command::{Micros, TicketHolder, TokenHash};
+use tollbook_state::{Grant, State as ClusterState, link_actor};
+use tollbook_upstream::routes::Route;
+use tollbook_upstream::secret::Reference;
+
+use super::{client_config, handlers, usage};
+use crate::console::handlers::{ticket_holder, use_ticket};
+use crate::console::{self, sessions, static_files};
+use crate::web::guard::{self, Actor};
+use crate::web::named_change::NamedChange;
+use crate::web::problem::AdminApiError;
+use crate::web::respond::{self, JsonBody, QueryParams};
+use crate::{AdminContext, credentials};
+
+const COOKIE: &str = "__Host-my-access";
+const SESSION_FOR: Duration = Duration::from_mins(30);
+
+pub(crate) fn routes() -> Router<Arc<AdminContext>> {
+    static_files::routes()
+        .route("/me", get(async || Redirect::to("me/")))
+        .route("/me/", get(static_files::own_access))
+        .route(
+            "/me/session",
+            get(console::handlers::ways).post(begin).delete(end),
+        )
+        .route("/me/grants", get(list))
+        .route("/me/grants/{id}", delete(give_back))
+        .route("/me/grants/{id}/token", post(token))
+        .route("/me/grants/{id}/keys/{name}", put(store_key))
+}
+
+/// The caller, identified by the session cookie.
+struct MyAccessCaller {
+    holder: TicketHolder,
+    session: TokenHash,
+}
+
+impl FromRequestParts<Arc<AdminContext>> for MyAccessCaller {
+    type Rejection = AdminApiError;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        context: &Arc<AdminContext>,
+    ) -> Result<Self, AdminApiError> {
+        check_page(context, &parts.method, &parts.headers)?;
+        let session =
+            sessions::of_cookie(&parts.headers, COOKIE).ok_or(AdminApiError::SessionOver)?;
+        let find = || ticket_holder(context, session).map_err(|_| AdminApiError::SessionOver);
+        // Check locally first, so that unauthenticated requests never cause a query to the leader.
+        find()?;
+        respond::catch_up(context).await?;
+        Ok(Self {
+            holder: find()?,
+            session,
+        })
+    }
+}
+
+/// Checks `Origin` against the configured URL. Behind a proxy, or over HTTP/2, `Host` may not match
+/// the browser's address.
+fn check_page(
+    context: &AdminContext,
+    method: &Method,
+    headers: &HeaderMap,
+) -> Result<(), AdminApiError> {
+    match headers.get(http::header::ORIGIN) {
+        Some(origin) => (*origin == context.broker.origin())
+            .then_some(())
+            .ok_or(AdminApiError::OriginForbidden),
+        None => guard::check_same_origin(method, headers),
+    }
+}
+
+impl MyAccessCaller {
+    fn grants<'s>(&self, state: &'s ClusterState) -> Vec<&'s Grant> {
+        let mut own: Vec<_> = match &self.holder {
+            TicketHolder::Grant(id) => {
+                let parts = state
+                    .grant(id)
+                    .into_iter()
+                    .flat_map(|grant| state.parts_of(grant));
+                let parts = parts.map(|(_, part)| part).filter(|part| part.is_part());
+                state.grant(id).into_iter().chain(parts).collect()
+            }
+            TicketHolder::Role(..) => Vec::new(),
+            TicketHolder::User(name) if state.sso_user(name).is_none_or(|user| user.removed) => {
+                Vec::new()
+            }
+            TicketHolder::User(name) => state
+                .grants()
+                .filter(|grant| state.is_owned_by(grant.owner.as_deref(), name))
+                .collect(),
+        };
+        own.retain(|grant| grant.revoked_at.is_none());
+        own.sort_by_key(|grant| &grant.label);
+        own
+    }
+
+    /// Returns one of the caller's grants, and the actor for audit records. A link does not prove
+    /// who holds it, so the actor is then the link and not a user.
+    fn grant(
+        &self,
+        context: &AdminContext,
+        id: &str,
+    ) -> Result<(Grant, Extension<Actor>), AdminApiError> {
+        let found = context.replica.read(|state| {
+            self.grants(state)
+                .into_iter()
+                .find(|grant| grant.id.0 == id.as_bytes())
+                .cloned()
+        });
+        let actor = match &self.holder {
+            TicketHolder::Grant(grant) => link_actor(grant),
+            TicketHolder::User(name) => name.clone(),
+            TicketHolder::Role(..) => return Err(AdminApiError::SessionOver),
+        };
+        Ok((
+            found.ok_or_else(|| AdminApiError::GrantUnknown {
+                name: id.to_owned(),
+            })?,
+            Extension(Actor(actor)),
+        ))
+    }
+}
+
+async fn begin(
+    State(context): State<Arc<AdminContext>>,
+    headers: HeaderMap,
+    JsonBody(asked): JsonBody<SessionNew>,
+) -> Result<Response, AdminApiError> {
+    check_page(&context, &Method::POST, &headers)?;
+    let challenge = asked
+        .verifier
+        .as_deref()
+        .map(console::handlers::challenge)
+        .unwrap_or_default();
+    let code = TicketPurpose::Access(&challenge).hash(&asked.code.unwrap_or_default());
+    let (cookie, session) = TicketPurpose::Session.draw(
+        ticket_holder(&context, code)?,
+        respond::now(&context),
+        SESSION_FOR,
+    );
+    use_ticket(&context, code, Some(session)).await?;
+    context.probe.wait_until_applied().await;
+    Ok(sessions::with_cookie(
+        console::handlers::ways(State(context)).await?,
+        COOKIE,
+        &cookie,
+        SESSION_FOR,
+    ))
+}
+
+async fn end(
+    State(context): State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
+) -> Result<Response, AdminApiError> {
+    use_ticket(&context, visitor.session, None).await?;
+    Ok(sessions::with_cookie(
+        console::handlers::ways(State(context)).await?,
+        COOKIE,
+        "",
+        Duration::ZERO,
+    ))
+}
+
+async fn list(
+    State(context): State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
+    headers: HeaderMap,
+) -> Result<Response, AdminApiError> {
+    let system = client_config::system(&headers);
+    let own = respond::blocking(move || {
+        let (now, own) = (
+            respond::now(&context),
+            context
+                .replica
+                .read(|state| Vec::from_iter(visitor.grants(state).into_iter().cloned())),
+        );
+        Vec::from_iter(own.iter().map(|grant| shown(&context, grant, system, now)))
+    });
+    respond::object(StatusCode::OK, &own.await?, None)
+}
+
+fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> OwnGrant {
+    let (usage, keys, policy) = context.replica.read(|state| {
+        let keys = key_names(state, grant).into_iter().map(|name| {
+            let is_stored = state.credential(grant.owner.as_deref(), &name).is_some();
+            (name, is_stored)
+        });
+        (
+            usage::shown(context, state, grant, now),
+            keys.collect(),
+            grant
+                .policy
+                .as_ref()
+                .and_then(|name| Some(state.policy(name)?.text.clone())),
+        )
+    });
+    let policy: Value =
+        serde_json::from_str(policy.unwrap_or_default().trim_start_matches('\u{feff}'))
+            .unwrap_or_default();
+    let mut tools = policy
+        .get("tools")
+        .and_then(Value::as_object)
+        .cloned()
+        .unwrap_or_default();
+    for hidden in policy
+        .get("hide")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+    {
+        tools.remove(hidden);
+    }
+    OwnGrant {
+        allows_others: policy
+            .get("default")
+            .is_some_and(|action| action == "allow"),
+        tools: tools.into_iter().collect(),
+        keys,
+        clients: client_config::lines(&usage.grant, system),
+        usage,
+    }
+}
+
+/// The `own:` credentials that a grant's server is called with.
+fn key_names(state: &ClusterState, grant: &Grant) -> Vec<String> {
+    let route = state
+        .server(&grant.server)
+        .filter(|_| grant.owner.is_some())
+        .and_then(|server| Route::new(&server.upstream).ok());
+    let own = route
+        .iter()
+        .flat_map(Route::references)
+        .filter(|one| matches!(one, Reference::Own(_)));
+    own.map(|one| one.name().to_owned()).collect()
+}
+
+async fn token(
+    context: State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
+    id: Path<String>,
+) -> Result<Response, AdminApiError> {
+    let (_, actor) = visitor.grant(&context, &id)?;
+    handlers::rotate(
+        NamedChange::unconditional(context.0, actor.0, id.0),
+        JsonBody(GrantTurn {
+            overlap: Some("0s".to_owned()),
+        }),
+    )
+    .await
+}
+
+async fn give_back(
+    context: State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
+    id: Path<String>,
+) -> Result<Response, AdminApiError> {
+    let (_, actor) = visitor.grant(&context, &id)?;
+    handlers::revoke(NamedChange::unconditional(context.0, actor.0, id.0)).await
+}
+
+async fn store_key(
+    context: State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
+    Path((id, name)): Path<(String, String)>,
+    value: JsonBody<CredentialValue>,
+) -> Result<Response, AdminApiError> {
+    let (grant, actor) = visitor.grant(&context, &id)?;
+    if !context
+        .replica
+        .read(|state| key_names(state, &grant).contains(&name))
+    {
+        return Err(AdminApiError::CredentialUnknown { name });
+    }
+    credentials::handlers::set(
+        context,
+        actor,
+        Path(name),
+        QueryParams(credentials::handlers::OwnerFilter { owner: grant.owner }),
+        value,
+    )
+    .await
+}

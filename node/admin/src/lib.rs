@@ -1,0 +1,227 @@
+//! The admin API: `/api/v1/…`, `/healthz`, `/readyz` and `/metrics`. It has its own listener and
+//! its own class of tokens.
+//!
+//! A change is acknowledged once it is on the disks of a quorum and has been applied on this node.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::ConnectInfo;
+use axum::{Extension, Router};
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+
+use tollbook_base::clock::Moment;
+use tollbook_control::audit_log::AuditLog;
+use tollbook_control::cluster::status::NodeStatusProbe;
+use tollbook_control::counts::Counts;
+use tollbook_control::dir::{AdminHashes, DirError};
+use tollbook_control::identity::Identity;
+use tollbook_control::monitoring::Senders;
+use tollbook_control::reload::Reloader;
+use tollbook_control::replay::arguments::LegacyArgumentStore;
+use tollbook_control::vault::Vault;
+use tollbook_gate::gateway::Gateway;
+use tollbook_gate::ingress::Tls;
+use tollbook_gate::listen::next_connection;
+use tollbook_identity::oauth::broker::TokenBroker;
+use tollbook_raft::{Members, Replica};
+
+use self::console::sessions::ConsoleSessions;
+use self::grants::my_access;
+use self::roles::sso_roles;
+use self::servers::oauth;
+
+mod approvals;
+mod audit;
+mod capture;
+mod change;
+mod cluster;
+pub mod console;
+mod credentials;
+mod declarative;
+mod destinations;
+mod grants;
+mod policies;
+mod retention;
+mod roles;
+mod routes;
+mod servers;
+mod sso;
+mod users;
+mod web;
+
+/// Maximum concurrent connections to the admin listener. A browser opens six.
+const CONNECTIONS: usize = 256;
+/// Maximum concurrent live views of calls.
+const LIVE_VIEWS: usize = 128;
+/// Maximum concurrent readers of the audit log. Each holds a file and a buffer.
+const READERS: usize = 8;
+
+/// State shared by all admin API requests.
+#[derive(Debug)]
+struct AdminContext {
+    replica: Replica,
+    members: Members,
+    gateway: Arc<Gateway>,
+    identity: Arc<Identity>,
+    audit_log: Arc<AuditLog>,
+    probe: Arc<NodeStatusProbe>,
+    reloader: Arc<Reloader>,
+    vault: Arc<Vault>,
+    broker: Arc<TokenBroker>,
+    senders: Arc<Senders>,
+    connecting: oauth::PendingAuthorizations,
+    admins: AdminHashes,
+    readers: Arc<Semaphore>,
+    /// Held while a copy of the configuration is in use.
+    planning: Arc<Semaphore>,
+    console: ConsoleParts,
+    /// Under `tollbook dev`, administrators also read payloads.
+    is_dev: bool,
+}
+
+/// State that only the console's routes need.
+#[derive(Debug)]
+struct ConsoleParts {
+    sessions: Arc<ConsoleSessions>,
+    counts: Arc<Mutex<Counts>>,
+    arguments: Arc<LegacyArgumentStore>,
+    live_views: Arc<Semaphore>,
+    replays: Arc<Semaphore>,
+    /// For each reader of the audit log's files, the time until which no new access record is
+    /// needed.
+    noted: Mutex<HashMap<String, Moment>>,
+}
+
+/// The admin API of one node.
+#[derive(Debug)]
+pub struct AdminService(Arc<AdminContext>);
+
+impl AdminService {
+    pub fn new(
+        audit_log: &Arc<AuditLog>,
+        probe: &Arc<NodeStatusProbe>,
+        broker: &Arc<TokenBroker>,
+        reloader: &Arc<Reloader>,
+        (senders, arguments, sessions): (
+            &Arc<Senders>,
+            &Arc<LegacyArgumentStore>,
+            &Arc<ConsoleSessions>,
+        ),
+        is_dev: bool,
+    ) -> Result<Self, DirError> {
+        Ok(Self(Arc::new(AdminContext {
+            replica: audit_log.cluster.replica().clone(),
+            members: audit_log.cluster.members().clone(),
+            gateway: Arc::clone(&audit_log.gateway),
+            identity: Arc::clone(&audit_log.identity),
+            audit_log: Arc::clone(audit_log),
+            probe: Arc::clone(probe),
+            reloader: Arc::clone(reloader),
+            vault: Arc::clone(&broker.store.vault),
+            broker: Arc::clone(broker),
+            senders: Arc::clone(senders),
+            connecting: oauth::PendingAuthorizations::default(),
+            admins: audit_log.identity.dir.admin_hashes()?,
+            readers: Arc::new(Semaphore::new(READERS)),
+            planning: Arc::new(Semaphore::new(1)),
+            is_dev,
+            console: ConsoleParts {
+                sessions: Arc::clone(sessions),
+                counts: Arc::clone(&senders.counts),
+                arguments: Arc::clone(arguments),
+                live_views: Arc::new(Semaphore::new(LIVE_VIEWS)),
+                replays: Arc::new(Semaphore::new(1)),
+                noted: Mutex::default(),
+            },
+        })))
+    }
+
+    /// The "My access" routes of the SSO listener, where users manage their own grants.
+    pub fn own_access(&self) -> Router {
+        my_access::routes().with_state(Arc::clone(&self.0))
+    }
+
+    /// Answers requests until the node stops. Each connection is a task of the node.
+    pub async fn run(self, listener: TcpListener) {
+        let roles = sso_roles::keep_confirmed(Arc::clone(&self.0));
+        tokio::join!(accept(self.0, listener), Box::pin(roles));
+    }
+}
+
+async fn accept(context: Arc<AdminContext>, listener: TcpListener) {
+    let (gateway, has_tls) = (
+        Arc::clone(&context.gateway),
+        context.identity.config.tls.admin,
+    );
+    let router = routes::router(context);
+    let free = Arc::new(Semaphore::new(CONNECTIONS));
+    let stopping = &gateway.health.stopping;
+    while let Some((stream, peer)) = stopping
+        .run_until_cancelled(next_connection(&listener))
+        .await
+    {
+        // Disable Nagle's algorithm, which would delay the short lines of streamed responses.
+        drop(stream.set_nodelay(true));
+        let Ok(permit) = Arc::clone(&free).try_acquire_owned() else {
+            continue;
+        };
+        let (gateway_of_task, router) = (Arc::clone(&gateway), router.clone());
+        gateway.tasks.spawn(async move {
+            let tls = gateway_of_task.door.tls().filter(|_| has_tls);
+            meet(&gateway_of_task, tls.as_ref(), router, stream, peer.ip()).await;
+            drop(permit);
+        });
+    }
+}
+
+async fn meet(
+    gateway: &Gateway,
+    tls: Option<&Tls>,
+    router: Router,
+    stream: TcpStream,
+    source: IpAddr,
+) {
+    let Some(tls) = tls else {
+        return serve(gateway, router, stream, source).await;
+    };
+    match tokio::time::timeout(gateway.deadlines().head, tls.accept(stream)).await {
+        Ok(Ok(stream)) => serve(gateway, router, stream, source).await,
+        Ok(Err(error)) => {
+            tracing::debug!(%error, "TLS handshake with an admin API client failed");
+        }
+        Err(_late) => {}
+    }
+}
+
+/// Axum's own server has no time-outs, so hyper serves and axum only routes.
+async fn serve<S>(gateway: &Gateway, router: Router, stream: S, source: IpAddr)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let service = TowerToHyperService::new(router.layer(Extension(ConnectInfo(source))));
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(gateway.deadlines().head)
+        .max_buf_size(gateway.limits.head_bytes)
+        .max_headers(gateway.limits.headers)
+        .serve_connection(TokioIo::new(stream), service);
+    tokio::pin!(connection);
+    let ended = tokio::select! {
+        ended = connection.as_mut() => ended,
+        () = gateway.health.stopping.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "an admin API connection failed");
+    }
+}

@@ -1,0 +1,133 @@
+//! Routes for policy drafts (comparison with the active policy, and replay of past calls) and for
+//! earlier policy revisions.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, Request, State};
+use axum::response::Response;
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use tollbook_api::{DraftChecked, PolicyText};
+use tollbook_audit::hex;
+use tollbook_control::background;
+use tollbook_control::payload::Decryptor;
+use tollbook_control::replay::ReplayJob;
+
+use super::handlers;
+use super::operations::findings;
+use crate::AdminContext;
+use crate::audit::evidence;
+use crate::web::guard::Actor;
+use crate::web::problem::AdminApiError;
+use crate::web::respond::{self, QueryParams};
+
+pub(crate) async fn revision(
+    State(context): State<Arc<AdminContext>>,
+    Path((name, revision)): Path<(String, String)>,
+) -> Result<Response, AdminApiError> {
+    let found = context.replica.read(|state| {
+        let (policy, revision) = (state.policy(&name)?, revision.parse().ok()?);
+        let (digest, text) = if policy.revision == revision {
+            (policy.digest, &*policy.text)
+        } else {
+            (
+                policy
+                    .past
+                    .iter()
+                    .find(|past| past.revision == revision)?
+                    .digest,
+                state.former_text(&name, revision)?,
+            )
+        };
+        Some(PolicyText {
+            digest: hex(&digest.0),
+            text: text.to_owned(),
+        })
+    });
+    respond::object(
+        StatusCode::OK,
+        &found.ok_or(AdminApiError::RevisionUnknown)?,
+        None,
+    )
+}
+
+pub(crate) async fn check(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+    request: Request,
+) -> Result<Response, AdminApiError> {
+    let (put, policy) = handlers::read(&context, &admin, &name, request).await?;
+    let (differences, kind) = handlers::compare(&context, &put).await?;
+    let waits = context
+        .replica
+        .read(|state| state.needs_two_person_approval(&name, kind));
+    respond::object(
+        StatusCode::OK,
+        &DraftChecked {
+            warnings: findings(policy.warnings()),
+            differences,
+            waits,
+        },
+        None,
+    )
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "RehearsalWanted")]
+pub(crate) struct ReplayParams {
+    since: Option<String>,
+}
+
+pub(crate) async fn run_replay(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+    QueryParams(asked): QueryParams<ReplayParams>,
+    request: Request,
+) -> Result<Response, AdminApiError> {
+    let (put, draft) = handlers::read(&context, &admin, &name, request).await?;
+    let since = respond::ago(&context, asked.since.as_deref().unwrap_or("7d"))?;
+    if !context.audit_log.cluster.reach().borrow().whole {
+        return Err(AdminApiError::AuditLogPartial);
+    }
+    let turn = Arc::clone(&context.console.replays)
+        .try_acquire_owned()
+        .map_err(|_| AdminApiError::ReplayBusy)?;
+    // Decisions reveal information about arguments, so record the access before the replay starts.
+    evidence::told(
+        &context,
+        &admin,
+        "rehearse",
+        format!(
+            "policy={name}&draft={}&since={}",
+            hex(&put.digest.0),
+            since.0
+        ),
+    )
+    .await?;
+    if context.replica.read(|state| state.policy(&name).is_none()) {
+        return Err(AdminApiError::PolicyUnknown { name });
+    }
+    let abandoned = context.gateway.health.stopping.child_token();
+    let _until_answered = abandoned.clone().drop_guard();
+    let job = ReplayJob {
+        audit_log: Arc::clone(&context.audit_log),
+        kept: Arc::clone(&context.console.arguments),
+        decryptor: Decryptor::live(Arc::clone(&context.vault)),
+        runtime: tokio::runtime::Handle::current(),
+        abandoned,
+    };
+    let report = background::run("rehearsal", move || {
+        let _turn = turn;
+        job.run(&name, &draft, since)
+    });
+    respond::object(
+        StatusCode::OK,
+        &report.await.flatten().map_err(respond::unreadable)?,
+        None,
+    )
+}

@@ -1,0 +1,193 @@
+//! `/api/v1/policies`: applies, lists and removes policies.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, Request, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api::{self as api, PolicyApplied, PolicyDifference};
+use tollbook_audit::hex;
+use tollbook_base::times;
+use tollbook_state::command::{ChangeKind, Command, PolicyPut, ProposedChange};
+use tollbook_state::{CommandResult, Policy, State as ClusterState};
+
+use super::operations::{self, findings, unknown};
+use crate::AdminContext;
+use crate::change::{checks, submit};
+use crate::web::guard::Actor;
+use crate::web::named_change::NamedChange;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond;
+
+pub(crate) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let policies = context
+        .replica
+        .read(|state| Vec::from_iter(state.policies().map(|one| shown(state, one))));
+    respond::object(StatusCode::OK, &policies, None)
+}
+
+pub(crate) async fn show(
+    State(context): State<Arc<AdminContext>>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    let found = context.replica.read(|state| {
+        let policy = state.policy(&name)?;
+        Some(api::Policy {
+            text: Some(policy.text.clone()),
+            past: past(state, policy),
+            ..shown(state, policy)
+        })
+    });
+    let policy = found.ok_or_else(|| unknown(name))?;
+    respond::object(StatusCode::OK, &policy, Some(policy.revision))
+}
+
+pub(crate) async fn apply(
+    change: NamedChange,
+    request: Request,
+) -> Result<Response, AdminApiError> {
+    put(change, request, None).await
+}
+
+/// Like `apply`, but requires two-person approval regardless of the setting.
+pub(crate) async fn propose(
+    change: NamedChange,
+    request: Request,
+) -> Result<Response, AdminApiError> {
+    put(change, request, Some(ChangeKind::Proposal)).await
+}
+
+/// Reads and compiles the policy in a request's body.
+pub(crate) async fn read(
+    context: &AdminContext,
+    admin: &Actor,
+    name: &str,
+    request: Request,
+) -> Result<(PolicyPut, tollbook_policy::Policy), AdminApiError> {
+    checks::name("policy", name)?;
+    let (limits, deadlines) = (&context.gateway.limits, &context.gateway.deadlines());
+    let bytes = respond::body(request, limits.policy_bytes, deadlines.body).await?;
+    let text = String::from_utf8(bytes.into()).map_err(|_| AdminApiError::Utf8)?;
+    let labels = context.gateway.labels_of_other_policies(name).await;
+    let (actor, name) = (admin.0.clone(), name.to_owned());
+    let compile = move || operations::compile(&actor, &name, &text, &|one| labels.contains(one));
+    respond::blocking(compile).await?
+}
+
+/// How a draft differs from the active revision.
+pub(crate) async fn compare(
+    context: &AdminContext,
+    put: &PolicyPut,
+) -> Result<(Vec<PolicyDifference>, ChangeKind), AdminApiError> {
+    let active = context
+        .replica
+        .read(|state| operations::active(state, &put.name));
+    let draft = put.text.clone();
+    respond::blocking(move || operations::compare(active, &draft)).await
+}
+
+async fn put(
+    change: NamedChange,
+    request: Request,
+    mut kind: Option<ChangeKind>,
+) -> Result<Response, AdminApiError> {
+    let (mut put, policy) = read(&change.context, &change.actor, &change.name, request).await?;
+    let warnings = findings(policy.warnings());
+    let digest = hex(&put.digest.0);
+    let target = change.target(|state, name| {
+        let revision = state.policy(name).map_or(0, |policy| policy.revision);
+        Ok((revision, revision))
+    });
+    let (revision, held_to) = target.await?;
+    let (context, name) = (change.context, change.name);
+    put.expected = held_to;
+    let keys = context
+        .replica
+        .read(|state| operations::admit(state, &policy))?;
+    submit::create_keys(&context, &change.actor, keys).await?;
+    if kind.is_none()
+        && context
+            .replica
+            .read(|state| state.needs_two_person_approval(&name, ChangeKind::Change))
+    {
+        kind = Some(compare(&context, &put).await?.1);
+    }
+    let (result, request) = match kind {
+        Some(kind) => submit::propose(&context, ProposedChange::Policy(put), kind).await?,
+        None => (
+            context.replica.commit(&Command::PolicyPut(put)).await?,
+            None,
+        ),
+    };
+    // The command carried the `If-Match` revision, so a concurrent update through any node
+    // conflicts.
+    let (status, (revision, changed)) = match request {
+        Some(_) => (StatusCode::ACCEPTED, (revision, false)),
+        None => (
+            StatusCode::OK,
+            problem::put(result, &name, unknown, held_to)?,
+        ),
+    };
+    respond::object(
+        status,
+        &PolicyApplied {
+            name,
+            revision,
+            digest,
+            changed,
+            warnings,
+            request,
+        },
+        Some(revision),
+    )
+}
+
+pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
+    let target = change.target(|state, name| {
+        let policy = state.policy(name).ok_or_else(|| unknown(name.to_owned()))?;
+        Ok((shown(state, policy), policy.revision))
+    });
+    let (policy, held_to) = target.await?;
+    let remove = Command::PolicyRemove {
+        actor: change.actor.0,
+        name: change.name.clone(),
+        expected: held_to,
+    };
+    let result = change.context.replica.commit(&remove).await?;
+    if let CommandResult::InUse { grant, count } = result {
+        let first = grant.0.iter().copied().map(char::from).collect();
+        return Err(AdminApiError::PolicyInUse { count, first });
+    }
+    problem::put(result, &change.name, unknown, held_to)?;
+    respond::object(StatusCode::OK, &policy, None)
+}
+
+fn shown(state: &ClusterState, policy: &Policy) -> api::Policy {
+    api::Policy {
+        name: policy.name.clone(),
+        revision: policy.revision,
+        digest: hex(&policy.digest.0),
+        applied: times::time(policy.applied),
+        author: state
+            .policy_author(&policy.name, policy.revision)
+            .map(str::to_owned),
+        shadow: state.shadow(&policy.name).map(|it| hex(&it.digest.0)),
+        text: None,
+        past: Vec::new(),
+    }
+}
+
+fn past(state: &ClusterState, policy: &Policy) -> Vec<api::PolicyRevision> {
+    let all = policy.past.iter().map(|one| api::PolicyRevision {
+        revision: one.revision,
+        digest: hex(&one.digest.0),
+        applied: times::time(one.applied),
+        author: state
+            .policy_author(&policy.name, one.revision)
+            .map(str::to_owned),
+    });
+    all.collect()
+}

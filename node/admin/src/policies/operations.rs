@@ -1,0 +1,118 @@
+//! Operations on policies.
+
+use tollbook_api::{Finding, PolicyDifference};
+use tollbook_gate::decide::policies::policy_put;
+use tollbook_policy::json::{ProfileLimits, parse};
+use tollbook_policy::{Direction, LanguageVersion, Policy, check_among, diff};
+use tollbook_state::State;
+use tollbook_state::command::{
+    ChangeKind, Command, ConsoleCommand, PAYLOADS, PolicyDigest, PolicyPut, SHADOWS, TOOL_CONTROL,
+};
+
+use crate::change::checks;
+use crate::change::keys::KeysNeeded;
+use crate::web::problem::AdminApiError;
+
+/// The cluster version from which every node can load a policy that names `secrets_v2` or
+/// `approvers`.
+const NEWER_POLICY_WORDS: u16 = 13;
+/// The deny-all policy that applies to a grant without a policy.
+const NOTHING_ALLOWED: &str = r#"{"version":"1"}"#;
+
+/// Checks and compiles a policy, which takes milliseconds. `is_label` says whether another policy
+/// assigns a label.
+pub(crate) fn compile(
+    actor: &str,
+    name: &str,
+    text: &str,
+    is_label: &dyn Fn(&str) -> bool,
+) -> Result<(PolicyPut, Policy), AdminApiError> {
+    checks::name("policy", name)?;
+    let policy = check_among(text, is_label);
+    let policy = policy.map_err(|found| AdminApiError::Findings(findings(&found)))?;
+    Ok((policy_put(actor, name, text, &policy), policy))
+}
+
+/// Rejects a policy that not every node can load. Returns the keys that the policy needs.
+pub(crate) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminApiError> {
+    if policy.controls_tools() {
+        checks::version(state, TOOL_CONTROL)?;
+    }
+    match policy.language() {
+        LanguageVersion::Initial => {}
+        LanguageVersion::SecretsV2 => checks::version(state, NEWER_POLICY_WORDS)?,
+        LanguageVersion::Integer => checks::version(state, SHADOWS)?,
+    }
+    if policy.uses_capture_fields() {
+        checks::version(state, PAYLOADS)?;
+    }
+    Ok(KeysNeeded {
+        vault: policy.asks(),
+        // An older cluster accepts the level `sealed`, and starts capturing once it is upgraded.
+        payloads: policy.captures() && state.version() >= PAYLOADS,
+    })
+}
+
+/// The policy revision that a command applies.
+pub(crate) fn put_by(command: &Command) -> Option<&PolicyPut> {
+    if let Command::PolicyPut(put) = command {
+        Some(put)
+    } else if let Command::Console(inner) = command
+        && let ConsoleCommand::Propose(_, change, _) = &**inner
+    {
+        change.policy()
+    } else {
+        None
+    }
+}
+
+/// The digest and the text of a policy's active revision.
+pub(crate) fn active(state: &State, name: &str) -> Option<(PolicyDigest, String)> {
+    state.policy(name).map(|old| (old.digest, old.text.clone()))
+}
+
+/// Compares a draft with the active revision. The draft counts as stricter if it tightens
+/// something, all other differences are neutral, and it does not change what the audit log records.
+pub(crate) fn compare(
+    active: Option<(PolicyDigest, String)>,
+    draft: &str,
+) -> (Vec<PolicyDifference>, ChangeKind) {
+    let (digest, old) = active.unzip();
+    let [old, new] = [old.as_deref().unwrap_or(NOTHING_ALLOWED), draft].map(|text| {
+        let text = text.trim_start_matches('\u{feff}').to_owned();
+        parse(text, &ProfileLimits::CALL).ok()
+    });
+    let both = old.as_ref().zip(new.as_ref());
+    let changes = both.map_or_else(Vec::new, |(old, new)| diff(old.root(), new.root()));
+    let mut directions = changes.iter().map(|one| one.direction);
+    let is_stricter = directions.any(|one| one == Direction::Tightens)
+        && changes.iter().all(|one| {
+            matches!(one.direction, Direction::Tightens | Direction::Neutral)
+                && one.new.as_deref().or(one.old.as_deref()) != Some("/audit")
+        });
+    let shown = changes.into_iter().map(|one| PolicyDifference {
+        direction: one.direction.name().to_owned(),
+        tool: one.tool,
+        pointer: one.new,
+        text: one.text,
+    });
+    let kind = digest.filter(|_| is_stricter);
+    (
+        shown.collect(),
+        kind.map_or(ChangeKind::Change, ChangeKind::Tightening),
+    )
+}
+
+pub(crate) fn findings(found: &[tollbook_policy::Finding]) -> Vec<Finding> {
+    found.iter().map(Finding::from).collect()
+}
+
+pub(crate) fn unknown(name: String) -> AdminApiError {
+    AdminApiError::PolicyUnknown { name }
+}
+
+/// Rejects the name of a policy that does not exist.
+pub(crate) fn check_exists(state: &State, name: &str) -> Result<(), AdminApiError> {
+    let policy = state.policy(name);
+    policy.map(drop).ok_or_else(|| unknown(name.to_owned()))
+}

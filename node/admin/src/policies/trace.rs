@@ -1,0 +1,111 @@
+//! `/api/v1/policies/{name}/trace`: evaluates one call against a draft, and explains each step.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api::{CallTrace, CallTraceStep, TraceRequest};
+use tollbook_policy::json::{Kind, ProfileLimits, parse};
+use tollbook_policy::{Counters, Pin, TracedStep, TracedValue, Truth};
+
+use super::operations;
+use crate::AdminContext;
+use crate::change::checks;
+use crate::web::guard::Actor;
+use crate::web::problem::AdminApiError;
+use crate::web::respond::{self, JsonBody};
+
+pub(crate) async fn trace(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+    JsonBody(asked): JsonBody<TraceRequest>,
+) -> Result<Response, AdminApiError> {
+    checks::name("policy", &name)?;
+    let labels = context.gateway.labels_of_other_policies(&name).await;
+    let traced = respond::blocking(move || {
+        let (_, policy) =
+            operations::compile(&admin.0, &name, &asked.policy, &|one| labels.contains(one))?;
+        let invalid = AdminApiError::Arguments;
+        let json =
+            parse(asked.arguments, &ProfileLimits::CALL).map_err(|it| invalid(it.to_string()))?;
+        if json.root().kind() != Kind::Object {
+            return Err(invalid("they are not an object".to_owned()));
+        }
+        let (tool, arguments) = (&asked.tool, Some(json.root()));
+        let denied = Counters::new()
+            .admit(&policy, tool, arguments, Pin::Free(None))
+            .err();
+        let steps = policy.trace(tool, arguments, &Counters::new()).steps;
+        Ok(CallTrace {
+            decision: match &denied {
+                None => "allow",
+                Some(denied) if denied.reason == Some("ask") => "ask",
+                Some(_) => "deny",
+            },
+            rule: denied.as_ref().map(|denied| denied.rule.clone()),
+            message: denied.and_then(|denied| denied.message),
+            steps: steps.iter().map(shown).collect(),
+        })
+    });
+    respond::object(StatusCode::OK, &traced.await??, None)
+}
+
+fn shown(step: &TracedStep<'_, '_>) -> CallTraceStep {
+    let conditions = step
+        .rules
+        .iter()
+        .flat_map(|rule| &rule.conditions)
+        .map(|one| {
+            let found = match one.seen {
+                TracedValue::Value(value) => checks::shortened(value.raw()),
+                TracedValue::Sum(bytes) => bytes.to_string(),
+                TracedValue::Absent => "missing".to_owned(),
+                TracedValue::Indeterminate => "ambiguous".to_owned(),
+                TracedValue::NoElements => "empty".to_owned(),
+            };
+            let result = match one.truth {
+                Truth::True => "true",
+                Truth::False => "false",
+                Truth::Indeterminate => "indeterminate",
+            };
+            let why = one
+                .why
+                .map(|why| format!(" ({})", why.text()))
+                .unwrap_or_default();
+            format!(
+                "{} is {found}, so the condition {} is {result}{why}",
+                one.path, one.operator
+            )
+        });
+    let limits = step.limits.iter().map(|one| {
+        let amount = one
+            .amount
+            .map_or_else(|| "an unreadable amount".to_owned(), |it| it.to_string());
+        let row = one.row;
+        format!(
+            "uses {amount} of {} {} per {}",
+            row.max,
+            row.counter,
+            row.window.name()
+        )
+    });
+    let stranger = step.stranger.map(|key| {
+        format!(
+            "the argument {} is not listed",
+            checks::shortened(key.raw())
+        )
+    });
+    CallTraceStep {
+        step: step.step.name(),
+        denies: step.denies,
+        decides: step.decides,
+        details: stranger
+            .into_iter()
+            .chain(conditions)
+            .chain(limits)
+            .collect(),
+    }
+}

@@ -1,0 +1,47 @@
+//! The audit log's retention period, and legal holds.
+
+pub(crate) mod handlers;
+pub(crate) mod operations;
+
+use tollbook_api as api;
+use tollbook_state::command::Permission::{Administer, Read};
+
+use crate::web::route::{AdminRoute, delete, get, post, put};
+
+pub(crate) fn routes() -> Vec<AdminRoute> {
+    vec![
+        get(
+            "audit/retention",
+            Read,
+            handlers::show,
+            "Get how long audit records are retained",
+        )
+        .returns::<api::RetentionSetting>(),
+        put(
+            "audit/retention",
+            Administer,
+            handlers::change,
+            "Set how long audit records are retained",
+        )
+        .returns::<api::RetentionSetting>()
+        .may_wait(),
+        get("audit/holds", Read, handlers::holds, "List legal holds")
+            .returns::<Vec<api::HoldConfig>>(),
+        post(
+            "audit/holds",
+            Administer,
+            handlers::place_hold,
+            "Place a legal hold",
+        )
+        .creates::<api::HoldConfig>()
+        .may_wait(),
+        delete(
+            "audit/holds/{name}",
+            Administer,
+            handlers::release_hold,
+            "Release a legal hold",
+        )
+        .returns::<api::ObjectName>()
+        .may_wait(),
+    ]
+}

@@ -1,0 +1,89 @@
+//! `/api/v1/audit/retention` and `/api/v1/audit/holds`.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api::{HoldConfig, ObjectName, RetentionSetting};
+use tollbook_state::command::ExportCommand;
+
+use super::operations;
+use crate::AdminContext;
+use crate::change::{checks, submit};
+use crate::web::guard::Actor;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
+
+pub(crate) async fn show(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let retention = context
+        .replica
+        .read(|state| operations::written(state.retention_us()));
+    respond::object(StatusCode::OK, &RetentionSetting { retention }, None)
+}
+
+pub(crate) async fn change(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(new): JsonBody<RetentionSetting>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let put = context
+        .replica
+        .read(|state| operations::put(state, &admin.0, &new.retention))?;
+    if let Some(put) = put {
+        let title = "change the audit log's retention".to_owned();
+        problem::done(submit::commit(&context, &admin, title, &put.into()).await?)?;
+    }
+    show(State(context)).await
+}
+
+pub(crate) async fn holds(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let all: Vec<HoldConfig> = context
+        .replica
+        .read(|state| state.legal_holds().map(operations::hold_config).collect());
+    respond::object(StatusCode::OK, &all, None)
+}
+
+pub(crate) async fn place_hold(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(hold): JsonBody<HoldConfig>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let put = context
+        .replica
+        .read(|state| operations::hold(state, &admin.0, &hold))?;
+    let title = format!("place legal hold {}", hold.name);
+    problem::done(submit::commit(&context, &admin, title, &put.into()).await?)?;
+    // Each node expires payloads independently, so wait until all reachable nodes have the hold.
+    context.probe.wait_until_applied().await;
+    respond::object(StatusCode::CREATED, &hold, None)
+}
+
+pub(crate) async fn release_hold(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    if !context
+        .replica
+        .read(|state| state.legal_holds().any(|hold| hold.name == name))
+    {
+        return Err(AdminApiError::HoldUnknown(checks::shortened(&name)));
+    }
+    let (actor, title) = (admin.0.clone(), format!("release legal hold {name}"));
+    let command = ExportCommand::HoldRemove {
+        actor,
+        name: name.clone(),
+    };
+    let result = submit::commit(&context, &admin, title, &command.into()).await?;
+    problem::put(result, &name, AdminApiError::HoldUnknown, None)?;
+    respond::object(StatusCode::OK, &ObjectName { name }, None)
+}

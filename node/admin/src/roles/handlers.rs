@@ -1,0 +1,214 @@
+//! `/api/v1/admins`: assigns admin roles to users (RBAC).
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, StatusCode};
+
+use tollbook_api::{RoleChange, RoleHolder, RoleNew, RoleRotation};
+use tollbook_base::times;
+use tollbook_state::command::{RoleAssignment, ToolCommand, TwoPersonMode};
+use tollbook_state::{CommandResult, State as ClusterState};
+
+use super::operations;
+use crate::change::{checks, submit};
+use crate::console::sessions::AdminCredential;
+use crate::web::guard::Actor;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
+use crate::{AdminContext, servers};
+
+/// The role to assign, with its token if the actor may see it.
+struct WantedRole {
+    staff: RoleAssignment,
+    servers: Vec<String>,
+    token: Option<String>,
+}
+
+pub(crate) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let all = |state: &ClusterState| Vec::from_iter(state.staff().map(|one| shown(state, one)));
+    respond::object(StatusCode::OK, &context.replica.read(all), None)
+}
+
+pub(crate) async fn add(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(new): JsonBody<RoleNew>,
+) -> Result<Response, AdminApiError> {
+    let expires = checks::expires(new.expires.as_deref(), respond::now(&context));
+    let title = format!("give {} the role {}", new.user, new.role.name());
+    let made = assign(&context, &admin, title, |state| {
+        operations::check_name(state, &new.user)?;
+        if operations::assigned(state, &new.user).is_ok() {
+            return Err(AdminApiError::RoleTaken { name: new.user });
+        }
+        let names = (&*admin.0, &*new.user);
+        let (hash, token) = operations::next_token(state, names, new.token_hash.as_deref())?;
+        let staff = RoleAssignment {
+            user: new.user,
+            role: new.role,
+            token: hash,
+            expires: expires?,
+        };
+        let servers = server_names(state, &new.servers)?;
+        Ok(WantedRole {
+            staff,
+            servers,
+            token,
+        })
+    });
+    respond::object(StatusCode::CREATED, &made.await?, None)
+}
+
+pub(crate) async fn change(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(user): Path<String>,
+    JsonBody(RoleChange { role, servers }): JsonBody<RoleChange>,
+) -> Result<Response, AdminApiError> {
+    let title = format!("give {user} the role {}", role.name());
+    let changed = assign(&context, &admin, title, |state| {
+        let old = operations::assigned(state, &user)?;
+        Ok(WantedRole {
+            staff: RoleAssignment { role, ..old },
+            servers: server_names(state, &servers)?,
+            token: None,
+        })
+    });
+    respond::object(StatusCode::OK, &changed.await?, None)
+}
+
+pub(crate) async fn rotate(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Extension(bearer): Extension<AdminCredential>,
+    Path(user): Path<String>,
+    headers: HeaderMap,
+    JsonBody(asked): JsonBody<RoleRotation>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let passes_alone = context.replica.read(|state| {
+        state.two_person() == TwoPersonMode::Everything && state.is_same_user(&admin.0, &user)
+    });
+    if passes_alone {
+        check_role_token(&bearer, &headers)?;
+    }
+    let (now, title) = (
+        respond::now(&context),
+        format!("replace the token of {user}"),
+    );
+    let rotated = assign(&context, &admin, title, |state| {
+        let mut staff = operations::assigned(state, &user)?;
+        if asked.expires.is_some() || staff.expires <= now {
+            staff.expires = checks::expires(asked.expires.as_deref(), now)?;
+        }
+        let given = asked.token_hash.as_deref();
+        let (hash, token) = operations::next_token(state, (&admin.0, &user), given)?;
+        if token.is_none() && given.is_none() {
+            return Err(AdminApiError::TokenOfOther { name: staff.user });
+        }
+        staff.token = hash;
+        Ok(WantedRole {
+            servers: state.role_servers(&user).to_vec(),
+            staff,
+            token,
+        })
+    });
+    respond::object(StatusCode::OK, &rotated.await?, None)
+}
+
+/// A session or a login must not by itself create a token that outlasts it.
+fn check_role_token(bearer: &AdminCredential, headers: &HeaderMap) -> Result<(), AdminApiError> {
+    let is_token =
+        matches!(bearer, AdminCredential::User(..)) && headers.contains_key(AUTHORIZATION);
+    is_token.then_some(()).ok_or(AdminApiError::NoRoleToken)
+}
+
+pub(crate) async fn rotate_own(
+    context: State<Arc<AdminContext>>,
+    Extension(user): Extension<Actor>,
+    Extension(bearer): Extension<AdminCredential>,
+    headers: HeaderMap,
+) -> Result<Response, AdminApiError> {
+    check_role_token(&bearer, &headers)?;
+    let (name, asked) = (Path(user.0.clone()), JsonBody(RoleRotation::default()));
+    rotate(
+        context,
+        Extension(user),
+        Extension(bearer),
+        name,
+        headers,
+        asked,
+    )
+    .await
+}
+
+pub(crate) async fn remove(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(user): Path<String>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let find = |state: &ClusterState| Some(shown(state, state.role_assignment_of(&user)?));
+    let Some(removed) = context.replica.read(find) else {
+        return Err(AdminApiError::RoleUnknown { name: user });
+    };
+    let (actor, title) = (admin.0.clone(), format!("remove the role of {user}"));
+    let remove = ToolCommand::RoleRemove { actor, user };
+    let result = submit::commit(&context, &admin, title, &remove.into()).await?;
+    // Another administrator may have been faster.
+    if result != CommandResult::NotFound {
+        problem::recorded(result)?;
+    }
+    respond::object(StatusCode::OK, &removed, None)
+}
+
+/// Responds once every node that can be reached knows the role.
+async fn assign(
+    context: &AdminContext,
+    admin: &Actor,
+    title: String,
+    wanted: impl FnOnce(&ClusterState) -> Result<WantedRole, AdminApiError>,
+) -> Result<RoleHolder, AdminApiError> {
+    respond::catch_up(context).await?;
+    let (command, holder) = context.replica.read(|state| {
+        let wanted = wanted(state)?;
+        let holder = RoleHolder {
+            servers: wanted.servers.clone(),
+            from_sso: false,
+            token: wanted.token,
+            ..shown(state, &wanted.staff)
+        };
+        let command = operations::assign(state, &admin.0, wanted.staff, wanted.servers)?;
+        Ok::<_, AdminApiError>((command, holder))
+    })?;
+    let result = submit::commit(context, admin, title, &command).await;
+    let result = result.map_err(|refusal| refusal.with_secrets(holder.token.as_deref(), None))?;
+    if result == CommandResult::Stale {
+        let name = holder.user;
+        return Err(AdminApiError::RoleTaken { name });
+    }
+    problem::recorded(result)?;
+    context.probe.wait_until_applied().await;
+    Ok(holder)
+}
+
+fn server_names(state: &ClusterState, given: &[String]) -> Result<Vec<String>, AdminApiError> {
+    let name = |text: &String| Ok(servers::operations::find(state, text)?.name.clone());
+    given.iter().map(name).collect()
+}
+
+pub(crate) fn shown(state: &ClusterState, staff: &RoleAssignment) -> RoleHolder {
+    RoleHolder {
+        user: staff.user.clone(),
+        role: staff.role,
+        servers: state.role_servers(&staff.user).to_vec(),
+        from_sso: state.is_sso_role(&staff.user),
+        expires: times::time(staff.expires),
+        token: None,
+    }
+}

@@ -1,0 +1,110 @@
+//! Operations on assigned admin roles.
+
+use tollbook_control::names::is_reserved_actor;
+use tollbook_gate::token::{Token, TokenClass};
+use tollbook_state::State;
+use tollbook_state::command::{
+    AdminCommand, Command, RoleAssignment, ScopedRole, StaffRole, TokenHash, ToolCommand,
+    TwoPersonMode,
+};
+
+use crate::change::checks;
+use crate::web::problem::AdminApiError;
+
+const UNUSABLE_ZEROS: usize = 16;
+
+/// Rejects a name that is reserved or is not a valid user name.
+pub(crate) fn check_name(state: &State, user: &str) -> Result<(), AdminApiError> {
+    if is_reserved_actor(user) || checks::user(state, Some(user)).is_err() {
+        return Err(AdminApiError::User);
+    }
+    Ok(())
+}
+
+/// Assigns a role to a user, replacing any current role. The caller must check that the servers
+/// exist.
+pub(crate) fn assign(
+    state: &State,
+    actor: &str,
+    staff: RoleAssignment,
+    mut servers: Vec<String>,
+) -> Result<Command, AdminApiError> {
+    let (actor, current) = (actor.to_owned(), state.role_assignment_of(&staff.user));
+    if current.is_none() {
+        check_name(state, &staff.user)?;
+    }
+    if !servers.is_empty() && staff.role != StaffRole::Approver {
+        return Err(AdminApiError::RoleServers);
+    }
+    servers.sort();
+    servers.dedup();
+    let replaces = current.map(|old| old.token);
+    let keeps_terms = state.role_servers(&staff.user) == servers
+        && !state.is_sso_role(&staff.user)
+        && current.is_none_or(|old| old.role == staff.role);
+    let command: Command = if keeps_terms {
+        // Prefer the older command, which members of older versions understand.
+        let put = ToolCommand::RolePut {
+            actor,
+            staff,
+            replaces,
+        };
+        put.into()
+    } else {
+        let assign = AdminCommand::RoleAssign {
+            actor,
+            role: ScopedRole { staff, servers },
+            replaces,
+        };
+        assign.into()
+    };
+    checks::version(state, command.version())?;
+    Ok(command)
+}
+
+/// A user's assigned role. A role from SSO is not found: only the SSO rules change it.
+pub(crate) fn assigned(state: &State, name: &str) -> Result<RoleAssignment, AdminApiError> {
+    let (staff, name) = (state.role_assignment_of(name), name.to_owned());
+    match staff {
+        Some(_) if state.is_sso_role(&name) => Err(AdminApiError::RoleFromSso { name }),
+        Some(staff) => Ok(staff.clone()),
+        None => Err(AdminApiError::RoleUnknown { name }),
+    }
+}
+
+/// A role's next token: its hash, and the token itself if the actor may see it. `given` is the hash
+/// of a token that the user has generated.
+pub(crate) fn next_token(
+    state: &State,
+    (actor, user): (&str, &str),
+    given: Option<&str>,
+) -> Result<(TokenHash, Option<String>), AdminApiError> {
+    if let Some(hex) = given {
+        let hash = tollbook_audit::unhex(hex.trim()).map(TokenHash);
+        let hash = hash.filter(|hash| state.staff().all(|one| one.token != *hash));
+        return Ok((hash.ok_or(AdminApiError::TokenHash)?, None));
+    }
+    let is_own = state.role_assignment_of(actor).is_some() && state.is_same_user(actor, user);
+    if !is_own && state.two_person() == TwoPersonMode::Everything {
+        return Ok((no_token()?, None));
+    }
+    let token = new_token()?;
+    Ok((token.hash(), Some(token.expose().to_owned())))
+}
+
+/// A placeholder hash that only identifies a role. No token matches it, and its leading zeros mark
+/// it as unusable.
+pub(crate) fn no_token() -> Result<TokenHash, AdminApiError> {
+    let mut hash = new_token()?.hash();
+    hash.0[..UNUSABLE_ZEROS].fill(0);
+    Ok(hash)
+}
+
+/// Whether this can be the hash of a real token, and not a placeholder from [`no_token`].
+pub(crate) fn is_usable(hash: TokenHash) -> bool {
+    !hash.0.starts_with(&[0; UNUSABLE_ZEROS])
+}
+
+pub(crate) fn new_token() -> Result<Token, AdminApiError> {
+    Token::generate(TokenClass::Admin).map_err(|_| AdminApiError::Random)
+}

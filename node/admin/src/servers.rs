@@ -1,0 +1,101 @@
+//! Upstream servers, their tool definitions and their OAuth connections.
+
+pub(crate) mod describe;
+pub(crate) mod handlers;
+pub(crate) mod oauth;
+pub(crate) mod operations;
+pub(crate) mod plan;
+pub(crate) mod secrets;
+pub(crate) mod tools;
+
+use tollbook_api as api;
+use tollbook_state::command::Permission::{Administer, Read};
+
+use crate::web::route::{AdminRoute, delete, get, post, put};
+
+#[expect(clippy::too_many_lines, reason = "a table of routes")]
+pub(crate) fn routes() -> Vec<AdminRoute> {
+    vec![
+        get("servers", Read, handlers::list, "List servers").returns::<Vec<api::Server>>(),
+        post("servers", Administer, handlers::create, "Add a server")
+            .creates::<api::Server>()
+            .may_wait(),
+        get("servers/{name}", Read, handlers::show, "Get a server").returns::<api::Server>(),
+        put(
+            "servers/{name}",
+            Administer,
+            handlers::replace,
+            "Update a server",
+        )
+        .returns::<api::Server>()
+        .may_wait(),
+        delete(
+            "servers/{name}",
+            Administer,
+            handlers::remove,
+            "Remove a server",
+        )
+        .returns::<api::Server>(),
+        get(
+            "servers/{name}/tools",
+            Read,
+            tools::list,
+            "List a server's pinned and quarantined tools",
+        )
+        .returns::<api::ServerTools>(),
+        post(
+            "servers/{name}/accept",
+            Administer,
+            tools::accept,
+            "Accept tool definitions",
+        )
+        .returns::<api::ServerTools>()
+        .may_wait(),
+        post(
+            "servers/{name}/oauth",
+            Administer,
+            oauth::begin,
+            "Start upstream OAuth for a server",
+        )
+        .returns::<api::ConnectBegun>()
+        .may_wait(),
+        put(
+            "servers/{name}/oauth",
+            Administer,
+            oauth::finish,
+            "Complete upstream OAuth for a server",
+        )
+        .returns::<api::Server>()
+        .may_wait(),
+        delete(
+            "servers/{name}/oauth",
+            Administer,
+            oauth::disconnect,
+            "Disconnect upstream OAuth for a server",
+        )
+        .returns::<api::Disconnected>(),
+        get(
+            "servers/{name}/recommendation",
+            Read,
+            tools::recommendation,
+            "Recommend a policy for a server's accepted tools",
+        )
+        .returns::<api::ServerRecommendation>(),
+        post(
+            "servers/{name}/test",
+            Administer,
+            handlers::test,
+            "Connect to a server and list its tools",
+        )
+        .returns::<api::Server>(),
+        post(
+            "servers/{name}/reject",
+            Administer,
+            tools::reject,
+            "Mark a quarantined tool definition as rejected",
+        )
+        .takes::<api::ToolRejection>()
+        .returns::<api::ServerTools>()
+        .may_wait(),
+    ]
+}

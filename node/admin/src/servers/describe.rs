@@ -1,0 +1,146 @@
+//! Describes changes to upstream servers, their tool definitions and their credentials.
+
+use tollbook_api::PlanAction::Change;
+use tollbook_api::PlanItem;
+use tollbook_audit::hex;
+use tollbook_state::State;
+use tollbook_state::command::{Definition, OnChange, ServerId, ServerPut, ToolHashes};
+use tollbook_upstream::routes::Route;
+use tollbook_upstream::secret::Reference;
+
+use super::secrets;
+use crate::declarative::export;
+use crate::declarative::items::{compared, item};
+
+/// Any change to a server's definition counts as widening, because the definition decides where
+/// credentials are sent.
+pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> PlanItem {
+    let (old, old_mode) = (state.server(&put.server), state.inventory(put.server));
+    let (old_mode, mode) = (old_mode.on_change, mode.unwrap_or(old_mode.on_change));
+    let shown = |upstream, mode| {
+        let mut config = export::server(upstream, mode);
+        secrets::hide(&mut config);
+        config
+    };
+    let before = old.map(|old| shown(&old.upstream, old_mode));
+    let after = shown(&put.upstream, mode);
+    let mut item = compared("server", &put.name, before.as_ref(), &after);
+    if let Some(old) = old {
+        let trust = |mode| OnChange::ALL.iter().position(|one| *one == mode);
+        item.widens = old.upstream != put.upstream || trust(mode) > trust(old_mode);
+        if trust(mode) > trust(old_mode) {
+            // The new mode can accept these quarantined definitions without a review.
+            for tool in state.tools_of(put.server) {
+                for definition in state.waiting_of(tool) {
+                    attach(&mut item, "unreviewed", &tool.name, definition);
+                }
+            }
+        }
+        if old.name != put.name {
+            item.details
+                .push(format!("name: {} -> {}", old.name, put.name));
+            // SSO rules and approvers' limits refer to servers by name.
+            item.widens = true;
+        } else if before == Some(after) && item.widens {
+            item.details
+                .push("a value that is redacted here changes".to_owned());
+        }
+    }
+    item
+}
+
+/// A server's accepted hashes, together with the quarantined ones that `is_meant` selects.
+pub(crate) fn accepted(
+    state: &State,
+    server: ServerId,
+    is_meant: impl Fn(&str, &[u8; 32]) -> bool,
+) -> ToolHashes {
+    let mut hashes = state.accepted_hashes(server);
+    for tool in state.tools_of(server) {
+        let waiting = state.waiting_of(tool).map(|one| one.hash);
+        let meant = waiting.filter(|hash| is_meant(&tool.name, hash));
+        hashes.entry(tool.name.clone()).or_default().extend(meant);
+    }
+    hashes
+}
+
+pub(crate) fn pinned(state: &State, server: ServerId, name: &str, new: &ToolHashes) -> PlanItem {
+    let old = state.accepted_hashes(server);
+    let mut item = item(Change, "tools of server", name, Vec::new());
+    item.widens = only_in(new, &old).next().is_some();
+    for (name, hash) in only_in(new, &old) {
+        let tool = state.tool(server, name);
+        let listed = tool.and_then(|tool| state.definitions_of(tool).find(|one| one.hash == *hash));
+        let note = listed.map_or(" (this cluster has not seen the definition)", |_| "");
+        item.details
+            .push(format!("accept {name} {}{note}", hex(hash)));
+        if let Some((tool, definition)) = tool.zip(listed) {
+            attach(&mut item, "new", name, definition);
+            if let Some(current) = &tool.accepted {
+                attach(&mut item, "current", name, current);
+            }
+        }
+    }
+    let dropped = only_in(&old, new).map(|(name, hash)| format!("quarantine {name} {}", hex(hash)));
+    item.details.extend(dropped);
+    item
+}
+
+fn only_in<'h>(
+    one: &'h ToolHashes,
+    other: &'h ToolHashes,
+) -> impl Iterator<Item = (&'h str, &'h [u8; 32])> {
+    let all = one
+        .iter()
+        .flat_map(|(tool, hashes)| hashes.iter().map(move |hash| (&**tool, hash)));
+    all.filter(|(tool, hash)| other.get(*tool).is_none_or(|all| !all.contains(*hash)))
+}
+
+pub(crate) fn rejected(state: &State, server: ServerId, name: &str, hash: &[u8; 32]) -> PlanItem {
+    let details = vec![format!("reject the tool definition {}", hex(hash))];
+    let mut item = item(Change, "server", name, details);
+    item.widens = false;
+    for tool in state.tools_of(server) {
+        if let Some(definition) = state.definitions_of(tool).find(|one| one.hash == *hash) {
+            attach(&mut item, "rejected", &tool.name, definition);
+        }
+    }
+    item
+}
+
+/// Adds a definition as its server listed it, and its warnings.
+fn attach(item: &mut PlanItem, status: &str, tool: &str, definition: &Definition) {
+    let title = format!("tool {tool}, {status} definition");
+    let findings = definition.findings.iter();
+    item.details
+        .extend(findings.map(|finding| format!("{title}: {finding}")));
+    let text = definition.text.as_deref();
+    let text = text.unwrap_or("(too large to store; read it at the server)");
+    item.documents.insert(
+        format!("{title} {}", hex(&definition.hash)),
+        text.to_owned(),
+    );
+}
+
+/// A credential's value is never shown, so the approver is told where it takes effect.
+pub(crate) fn credential_uses(state: &State, name: &str, owner: Option<&str>) -> Vec<String> {
+    let mut lines = Vec::from_iter(owner.map(|owner| format!("owner: {owner}")));
+    let reference = match owner {
+        Some(_) => Reference::Own(name.to_owned()),
+        None => Reference::Stored(name.to_owned()),
+    };
+    for server in state.servers() {
+        let route = Route::new(&server.upstream);
+        if route.is_ok_and(|route| route.references().any(|used| *used == reference)) {
+            lines.push(format!("used by server {}", server.name));
+        }
+    }
+    for destination in state.destinations() {
+        let settings = &destination.settings;
+        if owner.is_none() && settings.credential.as_deref() == Some(name) {
+            let purpose = settings.url.as_ref().map_or(" as its URL", |_| "");
+            lines.push(format!("used by destination {}{purpose}", destination.name));
+        }
+    }
+    lines
+}

@@ -1,0 +1,308 @@
+//! `/api/v1/servers`: adds, lists, updates and removes upstream servers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use http::StatusCode;
+use uuid::Uuid;
+
+use tollbook_api as api;
+use tollbook_base::times;
+use tollbook_control::doctor;
+use tollbook_control::oauth_expiry::ConnectionExpiry;
+use tollbook_gate::tool_poll::survey;
+use tollbook_identity::oauth::broker;
+use tollbook_state::command::{Command, Connector, ServerId, Transport, Upstream};
+use tollbook_state::{CommandResult, Server, State as ClusterState, limits, server_tokens};
+
+use super::operations::{self, PlannedServer, find, unknown};
+use crate::change::submit;
+use crate::declarative::describe;
+use crate::web::guard::Actor;
+use crate::web::named_change::NamedChange;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
+use crate::{AdminContext, credentials};
+
+/// How long a change of a server waits for its tool list. The gateway keeps trying after that.
+const TOOLS_WAIT: Duration = Duration::from_secs(5);
+
+pub(crate) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let mut servers = context.replica.read(|state| {
+        state
+            .servers()
+            .map(|server| shown(&context, state, server))
+            .collect::<Vec<_>>()
+    });
+    servers.sort_by(|one, other| one.name.cmp(&other.name));
+    respond::object(StatusCode::OK, &servers, None)
+}
+
+pub(crate) async fn show(
+    State(context): State<Arc<AdminContext>>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    let server = context
+        .replica
+        .read(|state| find(state, &name).map(|s| shown(&context, state, s)))?;
+    respond::object(StatusCode::OK, &server, Some(server.revision))
+}
+
+pub(crate) async fn create(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(new): JsonBody<api::ServerNew>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let server = put(&context, &admin, operations::new_id(), new, None).await?;
+    respond::made(&format!("servers/{}", server.id), &server, server.revision)
+}
+
+pub(crate) async fn replace(
+    change: NamedChange,
+    JsonBody(new): JsonBody<api::ServerNew>,
+) -> Result<Response, AdminApiError> {
+    let target = change.target(|state, name| {
+        find(state, name).map(|server| ((server.id, server.revision), server.revision))
+    });
+    let ((id, revision), held_to) = target.await?;
+    // Pass the revision, so that a concurrent update through any node conflicts.
+    let server = put(
+        &change.context,
+        &change.actor,
+        id,
+        new,
+        Some((revision, held_to)),
+    )
+    .await?;
+    respond::object(StatusCode::OK, &server, Some(server.revision))
+}
+
+pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
+    let target = change.target(|state, name| {
+        let server = find(state, name)?;
+        Ok((
+            (server.id, shown(&change.context, state, server)),
+            server.revision,
+        ))
+    });
+    let ((id, server), held_to) = target.await?;
+    let remove = Command::ServerRemove {
+        actor: change.actor.0.clone(),
+        server: id,
+        expected: held_to,
+    };
+    change
+        .commit("remove server", &remove, unknown, held_to)
+        .await?;
+    respond::object(StatusCode::OK, &server, None)
+}
+
+/// Commits the change, and asks the server for its tools. `replaces` holds the revision that the
+/// handler read, and the revision that `If-Match` requires.
+async fn put(
+    context: &AdminContext,
+    admin: &Actor,
+    id: ServerId,
+    new: api::ServerNew,
+    replaces: Option<(u64, Option<u64>)>,
+) -> Result<api::Server, AdminApiError> {
+    let (name, stdio) = (new.name.clone(), context.gateway.servers.mode());
+    let planned = |state: &ClusterState| operations::put(state, &admin.0, id, new, stdio);
+    let PlannedServer { command, upstream } = context.replica.read(planned)?;
+    credentials::handlers::check_assigned_certificate(context, &command)?;
+    if context.replica.read(|state| state.needs_approval(&command))
+        && let Some(field) = describe::hidden_field(&upstream)
+    {
+        return Err(AdminApiError::NotReviewable(field));
+    }
+    let (looked_at, held_to) = replaces.unwrap_or_default();
+    let revision = operations::put_by(&command).map_or(0, |(put, _)| put.expected);
+    let result = if revision == looked_at {
+        let verb = if replaces.is_some() { "change" } else { "add" };
+        submit::commit(context, admin, format!("{verb} server {name}"), &command).await?
+    } else {
+        CommandResult::Conflict { revision }
+    };
+    problem::put(result, &name, unknown, held_to)?;
+    tested(context, id, name, &upstream).await
+}
+
+/// Connects to a server and asks for its tools. Failures are reported as the server's warnings.
+pub(crate) async fn test(
+    State(context): State<Arc<AdminContext>>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    let server = context.replica.read(|state| find(state, &name).cloned())?;
+    let server = tested(&context, server.id, server.name, &server.upstream).await?;
+    respond::object(StatusCode::OK, &server, Some(server.revision))
+}
+
+async fn tested(
+    context: &AdminContext,
+    id: ServerId,
+    name: String,
+    upstream: &Upstream,
+) -> Result<api::Server, AdminApiError> {
+    let gateway = Arc::clone(&context.gateway);
+    let asking = context
+        .gateway
+        .tasks
+        .spawn(async move { survey(&gateway, id).await });
+    let unreachable = || doctor::unreachable(&context.gateway, &name, upstream);
+    let problem = match tokio::time::timeout(TOOLS_WAIT, asking).await {
+        Ok(Ok(Ok(true))) => None,
+        // The gateway does not list the tools of a server with per-user credentials, so only test
+        // the connection.
+        Ok(Ok(Ok(false))) => unreachable().await,
+        Ok(Ok(Err(reason))) => {
+            tracing::info!(server = name, reason, "cannot fetch a server's tool list");
+            unreachable().await
+        }
+        Ok(Err(_)) | Err(_) => Some(format!(
+            "server `{name}` has not listed its tools within {} s; if it is only slow to start, \
+             `tollbook server tools {name}` will show them",
+            TOOLS_WAIT.as_secs()
+        )),
+    };
+    let shown = |state: &ClusterState| {
+        state.server(&id).map(|server| api::Server {
+            warnings: operations::warnings(upstream)
+                .into_iter()
+                .chain(problem.or_else(|| context.gateway.health.list_failure(server)))
+                .chain(tool_warnings(state, server))
+                .collect(),
+            ..shown(context, state, server)
+        })
+    };
+    // `None` if the server was removed in the meantime.
+    context.replica.read(shown).ok_or_else(|| unknown(name))
+}
+
+/// Warnings about a server's tool inventory.
+pub(crate) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String> {
+    let (Server { id, name, .. }, most) = (server, limits::TOOLS);
+    let held = held(state, *id);
+    let mut warnings = Vec::new();
+    if held > 0 {
+        warnings.push(format!(
+            "tools quarantined pending review: {held}; see `tollbook server tools {name} --diff`"
+        ));
+    }
+    if state.tools_of(*id).count() >= most {
+        warnings.push(format!(
+            "the server has reached the limit of {most} pinned tools; no more can be accepted"
+        ));
+    }
+    warnings
+}
+
+fn held(state: &ClusterState, server: ServerId) -> usize {
+    state
+        .tools_of(server)
+        .filter(|tool| state.is_quarantined(tool))
+        .count()
+}
+
+fn rejected(state: &ClusterState, server: ServerId) -> usize {
+    let held = state
+        .tools_of(server)
+        .filter(|tool| state.is_quarantined(tool));
+    held.filter(|tool| {
+        state
+            .awaited(tool)
+            .is_some_and(|it| state.is_rejected(server, it.hash))
+    })
+    .count()
+}
+
+fn shown(context: &AdminContext, state: &ClusterState, server: &Server) -> api::Server {
+    let list = |pairs: &[(String, String)]| {
+        let of = |(name, from): &(String, String)| api::HeaderReference {
+            name: name.clone(),
+            from: from.clone(),
+        };
+        pairs.iter().map(of).collect()
+    };
+    let upstream = &server.upstream;
+    let stdio = if let Upstream::Stdio {
+        command,
+        environment,
+        writes,
+    } = upstream
+    {
+        Some(api::StdioOptions {
+            command: command.clone(),
+            environment: list(environment),
+            writes: writes.clone(),
+        })
+    } else {
+        None
+    };
+    let transport = match upstream.transport() {
+        Transport::Events => api::Transport::Sse,
+        Transport::Streamable => api::Transport::Http,
+    };
+    let failure = context.gateway.health.list_failure(server);
+    let expiry = ConnectionExpiry::of(state, &server.id).map(|end| end.warning(&server.name));
+    api::Server {
+        id: Uuid::from_bytes(server.id.0).to_string(),
+        name: server.name.clone(),
+        url: upstream.url().map(str::to_owned),
+        stdio,
+        endpoint: respond::endpoint(context, server.id),
+        named_endpoint: Some(respond::endpoint_at(context, &server.name)),
+        sign_in: context
+            .broker
+            .sso
+            .url
+            .as_ref()
+            .map(|url| format!("{url}/mcp/{}", server.name)),
+        oauth: state
+            .connector(&server.id)
+            .map(|one| connection(state, server, one)),
+        headers: list(upstream.headers()),
+        transport,
+        networks: upstream.networks().to_vec(),
+        pass_headers: server.upstream.passed().to_vec(),
+        ca: server.upstream.ca().map(str::to_owned),
+        sign_requests: upstream.signs_requests(),
+        client_certificate: upstream.client_certificate().map(str::to_owned),
+        on_change: Some(state.inventory(server.id).on_change),
+        tools: state.tools_of(server.id).count(),
+        held: held(state, server.id),
+        rejected: rejected(state, server.id),
+        revision: server.revision,
+        created: times::time(server.created),
+        warnings: failure.into_iter().chain(expiry).collect(),
+    }
+}
+
+fn connection(
+    state: &ClusterState,
+    server: &Server,
+    connector: &Connector,
+) -> api::OAuthConnection {
+    let tokens = state.credential(None, &server_tokens(&server.id));
+    let status = match tokens.map(|tokens| state.lease(&tokens.id)) {
+        _ if server.upstream.url() != Some(&connector.url) => "signed_out",
+        _ if connector.each_owner => "each_owner",
+        Some(None) => "connected",
+        Some(Some(_)) => "renewing",
+        None => "signed_out",
+    };
+    let settings =
+        broker::settings(connector).map(|of| (of.metadata.issuer, of.client_id, of.scopes));
+    let (issuer, client_id, scopes) = settings.unwrap_or_default();
+    api::OAuthConnection {
+        status: status.to_owned(),
+        issuer,
+        client_id,
+        scopes,
+        expires: ConnectionExpiry::of(state, &server.id).map(|end| times::time(end.time())),
+    }
+}

@@ -1,0 +1,258 @@
+//! Operations on upstream servers.
+
+use http::header::AUTHORIZATION;
+use url::{Host, Url};
+use uuid::Uuid;
+
+use tollbook_api as api;
+use tollbook_control::config::StdioMode;
+use tollbook_policy::placeholders;
+use tollbook_state::command::{
+    Command, OAUTH, OnChange, ServerId, ServerOption, ServerPut, TOOL_CONTROL, ToolCommand,
+    Transport, Upstream, VAULT,
+};
+use tollbook_state::{Server, State};
+use tollbook_upstream::Target;
+use tollbook_upstream::routes::{Route, RouteError};
+use tollbook_upstream::tls::PrivateCa;
+
+use crate::change::checks;
+use crate::web::problem::AdminApiError;
+
+/// A server's new definition, and the command that stores it.
+pub(crate) struct PlannedServer {
+    pub(crate) command: Command,
+    pub(crate) upstream: Upstream,
+}
+
+/// Adds the server with this ID, or replaces its definition. `mode` is this node's stdio mode.
+pub(crate) fn put(
+    state: &State,
+    actor: &str,
+    id: ServerId,
+    mut new: api::ServerNew,
+    mode: StdioMode,
+) -> Result<PlannedServer, AdminApiError> {
+    checks::name("server", &new.name)?;
+    let (old, name, on_change) = (state.server(&id), new.name.clone(), new.on_change);
+    if state.server_by_name(&name).is_some_and(|one| one.id != id) {
+        return Err(AdminApiError::ServerNameTaken { name });
+    }
+    // An older client does not send these settings, so their absence must not remove them.
+    let stored = old.map(|old| &old.upstream).filter(|_| new.url.is_some());
+    let or_stored = |new: Option<String>, read: fn(&Upstream) -> Option<&str>| {
+        let value = new.or_else(|| stored.and_then(read).map(str::to_owned));
+        value.filter(|value| !value.is_empty())
+    };
+    new.ca = or_stored(new.ca, Upstream::ca);
+    new.client_certificate = or_stored(new.client_certificate, Upstream::client_certificate);
+    new.sign_requests = new
+        .sign_requests
+        .or_else(|| stored.map(Upstream::signs_requests));
+    let upstream = upstream(new, mode)?;
+    // Never commit a definition that the gateway could not use.
+    let route = Route::new(&upstream).map_err(AdminApiError::ServerInvalid)?;
+    if !upstream.options().is_empty() {
+        checks::version(state, upstream.version())?;
+    }
+    if !route.is_old() {
+        checks::version(state, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
+    }
+    if state.connector(&id).is_some() {
+        oauth_target(route)?;
+    }
+    let put = ServerPut {
+        actor: actor.to_owned(),
+        server: id,
+        name,
+        upstream: upstream.clone(),
+        expected: old.map_or(0, |old| old.revision),
+    };
+    let command = match (on_change, checks::version(state, TOOL_CONTROL)) {
+        (Some(mode), known) => known.map(|()| ToolCommand::ServerPut(put, mode).into())?,
+        (None, Ok(())) if old.is_none() => ToolCommand::ServerPut(put, OnChange::Hold).into(),
+        (None, _) => Command::ServerPut(put),
+    };
+    Ok(PlannedServer { command, upstream })
+}
+
+/// The server that a command adds or changes, with its pinning mode if the command sets one.
+pub(crate) fn put_by(command: &Command) -> Option<(&ServerPut, Option<OnChange>)> {
+    if let Command::ServerPut(put) = command {
+        Some((put, None))
+    } else if let Command::Tools(inner) = command
+        && let ToolCommand::ServerPut(put, mode) = &**inner
+    {
+        Some((put, Some(*mode)))
+    } else {
+        None
+    }
+}
+
+pub(crate) fn new_id() -> ServerId {
+    ServerId(Uuid::new_v4().into_bytes())
+}
+
+/// Finds a server by ID, or else by name.
+pub(crate) fn find<'b>(state: &'b State, text: &str) -> Result<&'b Server, AdminApiError> {
+    let by_id = Uuid::try_parse(text)
+        .ok()
+        .and_then(|id| state.server(&ServerId(id.into_bytes())));
+    by_id
+        .or_else(|| state.server_by_name(text))
+        .ok_or_else(|| unknown(text.to_owned()))
+}
+
+/// The server's address, if the gateway can use upstream OAuth with this server.
+pub(crate) fn oauth_target(route: Route) -> Result<Target, AdminApiError> {
+    let Route::Http { target, fixed } = route else {
+        return Err(AdminApiError::OAuthServer);
+    };
+    let has_key = !target.references().is_empty()
+        || fixed.iter().any(|header| header.name() == AUTHORIZATION);
+    if has_key {
+        Err(AdminApiError::OAuthServer)
+    } else {
+        Ok(target)
+    }
+}
+
+pub(crate) fn unknown(name: String) -> AdminApiError {
+    AdminApiError::ServerUnknown { name }
+}
+
+/// Converts `new` to the oldest `Upstream` variant that can represent all of it.
+fn upstream(new: api::ServerNew, mode: StdioMode) -> Result<Upstream, AdminApiError> {
+    let pairs =
+        |list: Vec<api::HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
+    let transport = match new.transport {
+        api::Transport::Http => Transport::Streamable,
+        api::Transport::Sse => Transport::Events,
+    };
+    // Parsed first, so that only certificates are stored: the text may also hold a private key.
+    let ca = new
+        .ca
+        .map(|pem| PrivateCa::parse(pem.as_bytes()))
+        .transpose();
+    let ca = ca.map_err(|fault| AdminApiError::ServerInvalid(RouteError::Ca(fault)))?;
+    let options = [
+        ca.map(|ca| ServerOption::Ca(ca.pem().into())),
+        (new.sign_requests == Some(true)).then_some(ServerOption::SignRequests),
+        new.client_certificate
+            .map(|it| ServerOption::ClientCertificate(it.into())),
+    ];
+    let options: Vec<_> = options.into_iter().flatten().collect();
+    let is_plain = new.transport == api::Transport::Http
+        && new.networks.is_empty()
+        && new.pass_headers.is_empty()
+        && options.is_empty();
+    Ok(match (new.url, new.stdio) {
+        (Some(url), None) if !options.is_empty() => Upstream::Extended {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+            passed: new.pass_headers,
+            options,
+        },
+        // Members of older versions understand this variant.
+        (Some(url), None) if is_plain => Upstream::Http {
+            url,
+            headers: pairs(new.headers),
+        },
+        (Some(url), None) if new.pass_headers.is_empty() => Upstream::Endpoint {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+        },
+        (Some(url), None) => Upstream::Passing {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+            passed: new.pass_headers,
+        },
+        (None, Some(_)) if mode == StdioMode::Off => {
+            return Err(AdminApiError::StdioOff);
+        }
+        (None, Some(stdio)) if new.headers.is_empty() && is_plain => Upstream::Stdio {
+            command: stdio.command,
+            environment: pairs(stdio.environment),
+            writes: stdio.writes,
+        },
+        (Some(_), Some(_)) | (None, _) => return Err(AdminApiError::ServerShape),
+    })
+}
+
+pub(crate) fn warnings(upstream: &Upstream) -> Vec<String> {
+    let variables = unexpanded(upstream).into_iter().map(|place| {
+        format!(
+            "{place} has a variable or reference that is not expanded there; write the value \
+             itself, or use `{{stored:NAME}}` in a URL, header or environment variable"
+        )
+    });
+    variables
+        .chain(upstream.url().and_then(unencrypted))
+        .collect()
+}
+
+/// The parts of a definition that would reach the server with a variable's name in place of its
+/// value. Their text is not repeated, because it may be a secret.
+fn unexpanded(upstream: &Upstream) -> Vec<String> {
+    let has_local = |text: &str| {
+        ["{env:", "{file:", "{cred:"]
+            .iter()
+            .any(|it| text.contains(it))
+    };
+    let has_stored = |text: &str| text.contains("{stored:") || text.contains("{own:");
+    let has_variable = |text: &str| placeholders(text).next().is_some() || has_local(text);
+    let (mut places, mut values) = (Vec::new(), upstream.headers());
+    if upstream.url().is_some_and(has_variable) {
+        places.push("the server's URL".to_owned());
+    }
+    if let Upstream::Stdio {
+        command,
+        environment,
+        writes,
+    } = upstream
+    {
+        values = environment;
+        // A shell expands variables itself, and some servers expand those that they are given.
+        let is_script = command.windows(2).any(
+            |pair| matches!(pair, [shell, flags] if shell.ends_with("sh") && flags.ends_with('c')),
+        );
+        let is_unset = |name: &str| !is_script && environment.iter().all(|it| it.0 != name);
+        if command
+            .iter()
+            .any(|it| placeholders(it).any(is_unset) || has_local(it) || has_stored(it))
+        {
+            places.push("the server's command".to_owned());
+        }
+        if writes.iter().any(|it| has_variable(it)) {
+            places.push("a writable directory of the server".to_owned());
+        }
+    }
+    for (name, value) in values {
+        let is_literal = value.starts_with("text:") || value.starts_with("file:");
+        if is_literal && (has_variable(value) || has_stored(value)) {
+            places.push(format!("the server's `{name}`"));
+        }
+    }
+    places
+}
+
+fn unencrypted(url: &str) -> Option<String> {
+    let parsed = Url::parse(url).ok()?;
+    let local = match parsed.host() {
+        Some(Host::Domain(name)) => name == "localhost",
+        Some(Host::Ipv4(ip)) => ip.is_loopback(),
+        Some(Host::Ipv6(ip)) => ip.is_loopback(),
+        None => false,
+    };
+    (parsed.scheme() == "http" && !local).then(|| {
+        format!(
+            "calls to {url} leave this machine unencrypted; use https, or a network that you trust"
+        )
+    })
+}

@@ -1,0 +1,271 @@
+//! `/api/v1/servers/{name}/tools`: a server's pinned and quarantined tool definitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use tollbook_api::{
+    Acceptance, ServerRecommendation, ServerTool, ServerToolVariant, ServerTools, ToolRejection,
+};
+use tollbook_audit::{hex, unhex};
+use tollbook_authoring::recommend::{classify_all, recommend};
+use tollbook_authoring::tools::DescribedTool;
+use tollbook_base::times;
+use tollbook_state::command::{
+    ANNOTATIONS, AdminCommand, Definition, ServerId, TOOL_CONTROL, TOOL_VARIANTS, Tool, ToolCommand,
+};
+use tollbook_state::{CommandResult, State as ClusterState};
+
+use super::handlers;
+use super::operations::find;
+use crate::AdminContext;
+use crate::change::submit::{self, check_version};
+use crate::web::guard::Actor;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody, QueryParams};
+
+/// The shortest hash prefix that selects a definition: as many digits as `tollbook server tools`
+/// prints.
+const HASH_DIGITS_MIN: usize = 12;
+
+pub(crate) async fn list(
+    State(context): State<Arc<AdminContext>>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let mut listed = context.replica.read(|state| {
+        find(state, &name).map(|server| ServerTools {
+            server: server.name.clone(),
+            on_change: state.inventory(server.id).on_change,
+            hash: hex(&state.inventory_hash(server.id)),
+            tools: state
+                .tools_of(server.id)
+                .filter_map(|tool| shown(state, tool))
+                .collect(),
+            warnings: context
+                .gateway
+                .health
+                .list_failure(server)
+                .into_iter()
+                .chain(handlers::tool_warnings(state, server))
+                .collect(),
+        })
+    })?;
+    let listed = respond::blocking(move || {
+        let described = listed.tools.iter().map(|tool| {
+            DescribedTool::pinned(
+                &tool.name,
+                tool.offered.as_deref().or(tool.accepted.as_deref()),
+            )
+        });
+        let classified = classify_all(&Vec::from_iter(described));
+        for (tool, found) in listed.tools.iter_mut().zip(classified) {
+            (tool.classes, tool.reasons) = (found.classes, found.reasons);
+        }
+        listed
+    });
+    respond::object(StatusCode::OK, &listed.await?, None)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "RecommendationWanted")]
+pub(crate) struct RecommendationParams {
+    /// Deny every tool that changes something.
+    #[serde(default)]
+    read_only: bool,
+}
+
+pub(crate) async fn recommendation(
+    State(context): State<Arc<AdminContext>>,
+    Path(name): Path<String>,
+    QueryParams(asked): QueryParams<RecommendationParams>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let (mut accepted, mut quarantined) = (Vec::new(), Vec::new());
+    context.replica.read(|state| {
+        for tool in state.tools_of(find(state, &name)?.id) {
+            let before = accepted.len();
+            accepted.extend(
+                state
+                    .accepted_of(tool)
+                    .map(|it| (tool.name.clone(), it.text.clone())),
+            );
+            quarantined.extend((accepted.len() == before).then(|| tool.name.clone()));
+        }
+        Ok::<_, AdminApiError>(())
+    })?;
+    if accepted.is_empty() {
+        return Err(AdminApiError::NoAcceptedTools { name });
+    }
+    let recommendation = respond::blocking(move || {
+        let tools = accepted
+            .iter()
+            .map(|(name, text)| DescribedTool::pinned(name, text.as_deref()));
+        recommend(&Vec::from_iter(tools), asked.read_only)
+    });
+    let recommendation = recommendation.await??;
+    respond::object(
+        StatusCode::OK,
+        &ServerRecommendation {
+            recommendation,
+            quarantined,
+        },
+        None,
+    )
+}
+
+pub(crate) async fn accept(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+    JsonBody(asked): JsonBody<Acceptance>,
+) -> Result<Response, AdminApiError> {
+    let is_by_tool = asked.definitions.is_empty();
+    check_version(
+        &context,
+        if is_by_tool {
+            TOOL_CONTROL
+        } else {
+            TOOL_VARIANTS
+        },
+    )?;
+    respond::catch_up(&context).await?;
+    let command = context.replica.read(|state| {
+        let server = find(state, &name)?.id;
+        let hash = state.inventory_hash(server);
+        if !hex(&hash).eq_ignore_ascii_case(&asked.hash) {
+            return Err(AdminApiError::ToolsChanged);
+        }
+        if let Some(name) = asked
+            .tools
+            .iter()
+            .find(|tool| state.tool(server, tool).is_none())
+        {
+            return Err(AdminApiError::ToolUnknown { name: name.clone() });
+        }
+        if !is_by_tool {
+            return Ok(ToolCommand::AcceptDefinitions {
+                actor: admin.0.clone(),
+                server,
+                hash,
+                definitions: named_definitions(state, server, &asked)?,
+            });
+        }
+        Ok(ToolCommand::Accept {
+            actor: admin.0.clone(),
+            server,
+            hash,
+            tools: asked.tools,
+        })
+    })?;
+    let result = submit::commit(
+        &context,
+        &admin,
+        format!("accept tools of {name}"),
+        &command.into(),
+    )
+    .await?;
+    if matches!(result, CommandResult::Stale | CommandResult::NotFound) {
+        return Err(AdminApiError::ToolsChanged);
+    }
+    problem::recorded(result)?;
+    context.probe.wait_until_applied().await;
+    list(State(context), Path(name)).await
+}
+
+pub(crate) async fn reject(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+    JsonBody(asked): JsonBody<ToolRejection>,
+) -> Result<Response, AdminApiError> {
+    check_version(&context, ANNOTATIONS)?;
+    respond::catch_up(&context).await?;
+    let command = AdminCommand::ToolReject {
+        actor: admin.0.clone(),
+        server: context
+            .replica
+            .read(|state| find(state, &name).map(|server| server.id))?,
+        hash: unhex(&asked.definition).ok_or(AdminApiError::ToolsChanged)?,
+    };
+    let title = format!("reject a tool of {name}");
+    let result = submit::commit(&context, &admin, title, &command.into()).await?;
+    if result == CommandResult::NotFound {
+        return Err(AdminApiError::ToolsChanged);
+    }
+    problem::recorded(result)?;
+    list(State(context), Path(name)).await
+}
+
+/// The definitions that are selected by hash, plus all quarantined definitions of the named tools.
+fn named_definitions(
+    state: &ClusterState,
+    server: ServerId,
+    asked: &Acceptance,
+) -> Result<Vec<[u8; 32]>, AdminApiError> {
+    let all = state
+        .tools_of(server)
+        .flat_map(|tool| state.definitions_of(tool));
+    let all: BTreeMap<_, _> = all.map(|one| (hex(&one.hash), one.hash)).collect();
+    let tools = state
+        .tools_of(server)
+        .filter(|tool| asked.tools.contains(&tool.name));
+    let mut named: BTreeSet<_> = tools
+        .flat_map(|tool| state.waiting_of(tool))
+        .map(|one| one.hash)
+        .collect();
+    for digits in &asked.definitions {
+        let digits = digits.to_ascii_lowercase();
+        let mut found = all
+            .range(digits.clone()..)
+            .take_while(|(hash, _)| hash.starts_with(&digits));
+        // Require a unique match, because a server can craft two definitions with the same hash
+        // prefix.
+        match (found.next(), found.next()) {
+            (Some((_, hash)), None) if digits.len() >= HASH_DIGITS_MIN => named.insert(*hash),
+            _ => return Err(AdminApiError::ToolUnknown { name: digits }),
+        };
+    }
+    Ok(named.into_iter().collect())
+}
+
+fn shown(state: &ClusterState, tool: &Tool) -> Option<ServerTool> {
+    let offered = state.awaited(tool);
+    let listed = offered.or_else(|| tool.listed())?;
+    let (standing, accepted) =
+        state.standing(tool.server, Some(tool), Some((listed.hash, listed.shape)));
+    let is_shown = |one: &Definition| {
+        accepted
+            .into_iter()
+            .chain(offered)
+            .any(|it| it.hash == one.hash)
+    };
+    let variants = state.definitions_of(tool).filter(|one| !is_shown(one));
+    let variants = variants.map(|one| ServerToolVariant {
+        rejected: state.is_rejected(tool.server, one.hash),
+        state: state.state_of(tool, one).name().to_owned(),
+        hash: hex(&one.hash),
+        findings: one.findings.clone(),
+        text: one.text.clone(),
+    });
+    Some(ServerTool {
+        rejected: offered.is_some_and(|one| state.is_rejected(tool.server, one.hash)),
+        name: tool.name.clone(),
+        state: standing.name().to_owned(),
+        hash: hex(&listed.hash),
+        findings: listed.findings.clone(),
+        classes: BTreeSet::new(),
+        reasons: Vec::new(),
+        first_seen: times::time(tool.first_seen),
+        changed: tool.changed.map(times::time),
+        accepted: accepted.and_then(|one| one.text.clone()),
+        offered: offered.and_then(|one| one.text.clone()),
+        variants: variants.collect(),
+    })
+}

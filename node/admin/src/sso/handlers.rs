@@ -1,0 +1,176 @@
+//! `/api/v1/sign-in` and `/api/v1/sign-ins`: the SSO rules and users' sign-ins.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, Request, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api as api;
+use tollbook_base::times::time;
+use tollbook_identity::oauth::error::OAuthError;
+use tollbook_identity::oauth::provider::Provider;
+use tollbook_identity::oauth::rules::Rules;
+use tollbook_state::command::{OAUTH, OAuthCommand, SignInEnd, SignInId};
+use tollbook_state::{CommandResult, SignIn, State as ClusterState, limits};
+
+use super::operations;
+use crate::change::keys::KeysNeeded;
+use crate::change::submit::{self, check_version};
+use crate::credentials::handlers::OwnerFilter;
+use crate::web::guard::Actor;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, QueryParams};
+use crate::{AdminContext, policies, servers, users};
+
+pub(crate) async fn show(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let row = context
+        .replica
+        .read(|state| state.sign_in_rules().cloned())
+        .ok_or(OAuthError::NoRules)?;
+    let shown = api::ActiveSsoRules {
+        revision: row.revision,
+        redirect: context.broker.url("/signed-in"),
+        rules: serde_json::from_str(&row.text).map_err(|_| AdminApiError::Internal)?,
+    };
+    respond::object(StatusCode::OK, &shown, Some(row.revision))
+}
+
+pub(crate) async fn apply(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    request: Request,
+) -> Result<Response, AdminApiError> {
+    let body = respond::body(
+        request,
+        limits::OAUTH_TEXT_BYTES,
+        context.gateway.deadlines().body,
+    )
+    .await?;
+    let broker = &context.broker;
+    broker.sso.url.as_ref().ok_or(AdminApiError::SsoOff)?;
+    let text = str::from_utf8(&body).map_err(|_| AdminApiError::Utf8)?;
+    respond::catch_up(&context).await?;
+    let (put, rules) = context.replica.read(|state| {
+        let (put, rules) = operations::put(state, &admin.0, text)?;
+        let limits = rules
+            .roles
+            .iter()
+            .flat_map(|rule| rule.servers.iter().flatten());
+        for name in rules.grants.iter().map(|rule| &rule.server).chain(limits) {
+            let server = state.server_by_name(name);
+            server.ok_or_else(|| servers::operations::unknown(name.clone()))?;
+        }
+        for rule in &rules.grants {
+            policies::operations::check_exists(state, &rule.policy)?;
+        }
+        Ok::<_, AdminApiError>((put, rules))
+    })?;
+    check_provider(&context, rules).await?;
+    submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;
+    let title = "change the SSO rules".to_owned();
+    problem::done(submit::commit(&context, &admin, title, &put).await?)?;
+    context.probe.wait_until_applied().await;
+    show(State(context)).await
+}
+
+/// Contacts the provider only if it is new, so that rules can be changed while the current one is
+/// down.
+pub(crate) async fn check_provider(
+    context: &AdminContext,
+    rules: Rules,
+) -> Result<(), AdminApiError> {
+    let (broker, active) = (&context.broker, context.broker.provider());
+    if !active.is_ok_and(|old| old.rules.provider == rules.provider) {
+        let provider = Provider::new(rules, 0, &broker.provider_fetcher);
+        broker.provider_client(&provider).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn list(
+    State(context): State<Arc<AdminContext>>,
+    QueryParams(of): QueryParams<OwnerFilter>,
+) -> Result<Response, AdminApiError> {
+    let now = respond::now(&context);
+    let mut all: Vec<api::SignIn> = context.replica.read(|state| {
+        let is_theirs = |one: &SignIn| {
+            let both = state.grant(&one.grant).zip(of.owner.as_ref());
+            both.is_some_and(|(grant, user)| state.is_owned_by(grant.owner.as_deref(), user))
+        };
+        let wanted = state
+            .sign_ins()
+            .filter(|one| now < one.ends && (of.owner.is_none() || is_theirs(one)));
+        wanted.filter_map(|one| shown(state, one)).collect()
+    });
+    all.sort_by(|one, other| (&one.owner, &one.created).cmp(&(&other.owner, &other.created)));
+    respond::object(StatusCode::OK, &all, None)
+}
+
+pub(crate) async fn end(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(id): Path<String>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let id = SignInId(
+        id.as_bytes()
+            .try_into()
+            .map_err(|_| AdminApiError::SignInUnknown)?,
+    );
+    let ended = context
+        .replica
+        .read(|state| shown(state, state.sign_in(&id)?))
+        .ok_or(AdminApiError::SignInUnknown)?;
+    let end = OAuthCommand::End {
+        actor: admin.0,
+        id,
+        why: SignInEnd::Asked,
+    };
+    context.replica.commit(&end.into()).await?;
+    context.probe.wait_until_applied().await;
+    respond::object(StatusCode::OK, &ended, None)
+}
+
+pub(crate) async fn allow(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    check_version(&context, OAUTH)?;
+    let name = context
+        .replica
+        .read(|state| users::operations::name_to_change(state, &name))?;
+    let allow = OAuthCommand::OwnerAllow {
+        actor: admin.0.clone(),
+        owner: name.clone(),
+    };
+    let title = format!("allow user {name} to sign in");
+    let result = submit::commit(&context, &admin, title, &allow.into()).await?;
+    if result == CommandResult::NotFound {
+        return Err(AdminApiError::OwnerNotBarred { name });
+    }
+    let record = problem::recorded(result)?;
+    respond::object(StatusCode::OK, &api::UserChanged { name, record }, None)
+}
+
+fn shown(state: &ClusterState, sign_in: &SignIn) -> Option<api::SignIn> {
+    let grant = state.grant(&sign_in.grant)?;
+    Some(api::SignIn {
+        id: String::from_utf8_lossy(&sign_in.id.0).into_owned(),
+        owner: grant.owner.clone()?,
+        server: match state.server(&grant.server) {
+            Some(server) => server.name.clone(),
+            None => {
+                (grant.server == tollbook_state::command::ServerId::ALL).then(|| "*".to_owned())?
+            }
+        },
+        grant: grant.label.clone(),
+        client: sign_in.client_name.clone(),
+        created: time(sign_in.created),
+        refreshed: time(sign_in.used()),
+        ends: time(sign_in.ends),
+    })
+}

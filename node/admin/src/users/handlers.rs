@@ -1,0 +1,249 @@
+//! `/api/v1/owners`: lists, shows, renames and offboards users.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_api::{self as api, Owner, OwnerRemoved, UserChanged, UserRename, UserSummary};
+use tollbook_state::command::{
+    Account, AdminCommand, CHANGE_SETS, Command, Micros, SsoUser, User, VAULT, VaultCommand,
+};
+use tollbook_state::{CommandResult, State as ClusterState, UserKey, server_tokens};
+
+use super::operations;
+use crate::change::submit::{self, check_version};
+use crate::credentials::handlers::{all, shown};
+use crate::web::guard::Actor;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
+use crate::{AdminContext, grants, roles};
+
+pub(crate) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let users = respond::blocking(move || context.replica.read(summaries)).await?;
+    respond::object(StatusCode::OK, &users, None)
+}
+
+fn summaries(state: &ClusterState) -> Vec<UserSummary> {
+    // Two SSO accounts from an early release may differ only in letter case.
+    let mut users = BTreeMap::<_, UserSummary>::new();
+    let mut count = |name: &str, add: &dyn Fn(&mut UserSummary)| {
+        let account = state.sso_user(name).map(|user| user.owner.as_str());
+        let new = || UserSummary {
+            id: state.select_user(name).ok().map(|user| user.id.to_string()),
+            name: account.unwrap_or(name).to_owned(),
+            ..UserSummary::default()
+        };
+        add(users
+            .entry((UserKey::of(name), account))
+            .or_insert_with(new));
+    };
+    for sso_user in state.sso_users() {
+        count(&sso_user.owner, &|user| {
+            (user.sso, user.removed) = (sso_user.subject.is_some(), sso_user.removed);
+        });
+    }
+    for staff in state.staff() {
+        count(&staff.user, &|user| user.role = Some(staff.role));
+    }
+    for owner in state.grants_after("").filter_map(|one| one.owner.as_ref()) {
+        count(owner, &|user| user.grants += 1);
+    }
+    for owner in all(state).filter_map(|one| one.owner.as_ref()) {
+        count(owner, &|user| user.credentials += 1);
+    }
+    users.into_values().collect()
+}
+
+pub(crate) async fn rename(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(from): Path<String>,
+    JsonBody(UserRename { name }): JsonBody<UserRename>,
+) -> Result<Response, AdminApiError> {
+    check_version(&context, CHANGE_SETS)?;
+    respond::catch_up(&context).await?;
+    let from = context
+        .replica
+        .read(|state| operations::name_to_change(state, &from))?;
+    let unknown = || AdminApiError::OwnerUnknown { name: from.clone() };
+    let taken = || AdminApiError::UserNameTaken { name: name.clone() };
+    context.replica.read(|state| {
+        roles::operations::check_name(state, &name)?;
+        if !state.knows_user(&from) {
+            Err(unknown())
+        } else if state.knows_user(&name) && !state.is_same_user(&from, &name) {
+            Err(taken())
+        } else {
+            Ok(())
+        }
+    })?;
+    let rename = AdminCommand::UserRename {
+        actor: admin.0.clone(),
+        from: from.clone(),
+        to: name.clone(),
+    };
+    let title = format!("rename user {from} to {name}");
+    let result = submit::commit(&context, &admin, title, &rename.into()).await?;
+    if result == CommandResult::NotFound {
+        return Err(unknown());
+    } else if matches!(result, CommandResult::Conflict { .. }) {
+        return Err(taken());
+    }
+    let record = problem::recorded(result)?;
+    context.probe.wait_until_applied().await;
+    respond::object(StatusCode::OK, &UserChanged { name, record }, None)
+}
+
+/// A user's grants and credentials.
+pub(crate) async fn show(
+    State(context): State<Arc<AdminContext>>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    let now = respond::now(&context);
+    let owner = context.replica.read(|state| {
+        let stored = operations::stored_name(state, &name)?;
+        let (stored, user) = (stored.as_deref(), state.select_user(&name).ok());
+        let theirs = |owner: Option<&str>| stored.is_some_and(|it| state.is_owned_by(owner, it));
+        let grants =
+            state
+                .grants()
+                .filter(|grant| match user.zip(state.grant_history(&grant.id)) {
+                    Some((user, history)) => history.user == Some(user.id),
+                    None => theirs(grant.owner.as_deref()),
+                });
+        let grants = grants.map(|grant| grants::handlers::shown(&context, state, grant));
+        let credentials = all(state).filter(|one| theirs(one.owner.as_deref()));
+        let name = stored.or_else(|| user.map(User::name)).unwrap_or_default();
+        let names = user.into_iter().flat_map(User::all_names);
+        let others = names.filter(|other| !UserKey::matches(other, name));
+        Ok::<_, AdminApiError>(Owner {
+            id: user.map(|user| user.id.to_string()),
+            name: name.to_owned(),
+            former_names: others.map(str::to_owned).collect(),
+            grants: grants.collect(),
+            seen: seen(
+                state,
+                stored.and_then(|it| state.account_named(it)).as_ref(),
+                now,
+            ),
+            role: stored.and_then(|it| Some(state.role_assignment_of(it)?.role)),
+            credentials: credentials.map(shown).collect(),
+            account: stored.and_then(|it| Some(account(state, state.sso_user(it)?))),
+        })
+    })?;
+    if owner.id.is_none()
+        && owner.grants.is_empty()
+        && owner.credentials.is_empty()
+        && owner.account.is_none()
+        && owner.seen.is_empty()
+        && owner.role.is_none()
+    {
+        return Err(AdminApiError::OwnerUnknown { name });
+    }
+    respond::object(StatusCode::OK, &owner, None)
+}
+
+/// Offboards a user. After the record that it responds with, no call of theirs is admitted.
+pub(crate) async fn remove(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    check_version(&context, VAULT)?;
+    respond::catch_up(&context).await?;
+    let name = context
+        .replica
+        .read(|state| operations::name_to_change(state, &name))?;
+    let names = context
+        .replica
+        .read(|state| Some(state.user_named(&name)?.names.clone()));
+    let names = names.unwrap_or_else(|| vec![name.clone()]);
+    let count = |state: &ClusterState, names: &[String]| {
+        let theirs = |owner: Option<&str>| names.iter().any(|it| state.is_owned_by(owner, it));
+        let live = state.grants().filter(|grant| grant.revoked_at.is_none());
+        let grants = live.filter(|grant| theirs(grant.owner.as_deref())).count();
+        let credentials = all(state);
+        (
+            grants,
+            credentials
+                .filter(|one| theirs(one.owner.as_deref()))
+                .count(),
+        )
+    };
+    let (grants, credentials) = context.replica.read(|state| count(state, &names));
+    let has_account = context.replica.read(|state| {
+        state.sso_user(&name).is_some_and(|known| !known.removed)
+            || state.role_assignment_of(&name).is_some()
+    });
+    if grants + credentials == 0 && !has_account {
+        return Err(AdminApiError::OwnerUnknown { name });
+    }
+    let tokens = Vec::from_iter(
+        names
+            .iter()
+            .flat_map(|it| context.broker.tokens_of_owner(it)),
+    );
+    let remove = |owner: &String| {
+        let (actor, owner) = (admin.0.clone(), owner.clone());
+        context
+            .replica
+            .commit(&Command::Vault(VaultCommand::OwnerRemove { actor, owner }))
+    };
+    // One entry revokes all grants unless the user has thousands, so repeat until none is left.
+    let mut record = problem::recorded(remove(&name).await?)?;
+    for name in &names {
+        while context
+            .replica
+            .read(|state| count(state, std::slice::from_ref(name)))
+            .0
+            > 0
+        {
+            record = problem::recorded(remove(name).await?)?;
+        }
+    }
+    let not_yet = context.probe.wait_until_applied().await;
+    let removed = OwnerRemoved {
+        name,
+        grants,
+        credentials,
+        record,
+        not_yet,
+        not_revoked: context.broker.revoke(tokens).await,
+    };
+    respond::object(StatusCode::OK, &removed, None)
+}
+
+fn account(state: &ClusterState, user: &SsoUser) -> api::OwnerAccount {
+    let servers = state.connectors().map(|connector| connector.server);
+    let theirs = servers.filter(|server| {
+        state
+            .credential(Some(&user.owner), &server_tokens(server))
+            .is_some()
+    });
+    api::OwnerAccount {
+        subject: user.subject.as_ref().map(|subject| subject.id.clone()),
+        groups: user.groups.clone(),
+        removed: user.removed,
+        connected: theirs
+            .filter_map(|id| Some(state.server(&id)?.name.clone()))
+            .collect(),
+    }
+}
+
+/// The bytes that a user has received, by data label.
+pub(crate) fn seen(
+    state: &ClusterState,
+    account: Option<&Account>,
+    now: Micros,
+) -> BTreeMap<String, u64> {
+    let sums = account
+        .into_iter()
+        .flat_map(|account| state.label_totals(account, now));
+    sums.map(|(label, bytes)| (label.to_owned(), bytes))
+        .collect()
+}

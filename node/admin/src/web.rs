@@ -1,0 +1,8 @@
+//! The HTTP code that all resources share: routes, authentication, responses and errors.
+
+pub(crate) mod guard;
+pub(crate) mod named_change;
+pub(crate) mod openapi;
+pub(crate) mod problem;
+pub(crate) mod respond;
+pub(crate) mod route;

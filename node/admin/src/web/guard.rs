@@ -1,0 +1,342 @@
+//! Authentication and authorization for the admin API. A request needs a token or session with the
+//! route's role, an allowed `Origin` if it has one, and an allowed `Host`.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::extract::{ConnectInfo, Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use futures_util::{TryStreamExt as _, stream};
+use http::header::X_CONTENT_TYPE_OPTIONS;
+use http::header::{
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderName, HeaderValue, ORIGIN,
+};
+use http::{HeaderMap, Method};
+
+use tollbook_gate::token::{Token, TokenClass};
+use tollbook_state::command::{
+    Permission, RoleAssignment, StaffRole, Ticket, TicketHolder, TokenHash,
+};
+use tollbook_state::{ApprovalFailure, State as ClusterState};
+
+use super::problem::AdminApiError;
+use super::respond;
+use crate::AdminContext;
+use crate::console::sessions::{self, AdminCredential};
+use crate::roles::sso_roles;
+
+/// The console sets this header on background requests, which do not keep a session alive.
+const IN_BACKGROUND: &str = "tollbook-background";
+/// How long a monitor's request waits to hear from a quorum.
+const MONITOR_WAIT: Duration = Duration::from_secs(1);
+/// How often to check that the reader of a stream still has a role.
+const STREAM_CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// The actor of a request's changes: a user's name, or the public ID of a node's `admin.token`.
+#[derive(Clone, Debug)]
+pub(crate) struct Actor(pub(crate) String);
+
+/// Middleware that requires an admin token or session with this permission, and adds the caller's
+/// identity to the request.
+pub(crate) async fn require_admin_auth(
+    State((context, needed)): State<(Arc<AdminContext>, Permission)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let identified = identify(&context, request.method(), request.headers());
+    let admitted = async {
+        let (bearer, session) = identified?;
+        Ok::<_, AdminApiError>((authorize(&context, &bearer, needed).await?, bearer, session))
+    };
+    let mut response = match admitted.await {
+        Ok(((admin, staff), bearer, session)) => {
+            request.extensions_mut().insert(admin);
+            request.extensions_mut().insert(staff);
+            request.extensions_mut().insert(bearer.clone());
+            let response = as_problem(next.run(request).await);
+            response.map(|body| while_allowed(context, bearer, session, body))
+        }
+        Err(refused) => {
+            let source = request
+                .extensions()
+                .get::<ConnectInfo<IpAddr>>()
+                .map(|info| info.0);
+            tracing::warn!(?source, error = %refused, "an admin request was rejected");
+            refused.into_response()
+        }
+    };
+    let headers = response.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}
+
+/// Axum rejects a path that is not UTF-8 in plain text, and clients expect problem details.
+fn as_problem(response: Response) -> Response {
+    let kind = response.headers().get(CONTENT_TYPE);
+    let is_plain = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/plain"));
+    if is_plain && response.status().is_client_error() {
+        AdminApiError::PathUnknown.into_response()
+    } else {
+        response
+    }
+}
+
+/// Cookies are not scoped by port, so each console on a host needs its own cookie name.
+pub(crate) fn cookie_name(headers: &HeaderMap) -> String {
+    let host = once(headers, &HOST)
+        .and_then(Result::ok)
+        .unwrap_or_default();
+    let port = host
+        .rsplit(':')
+        .next()
+        .and_then(|port| port.parse::<u16>().ok());
+    format!("__Host-console-{}", port.unwrap_or(0))
+}
+
+/// Returns the token behind a request, and the session if the request uses one instead of a token.
+fn identify(
+    context: &AdminContext,
+    method: &Method,
+    headers: &HeaderMap,
+) -> Result<(AdminCredential, Option<TokenHash>), AdminApiError> {
+    check_names(context, headers)?;
+    let session = sessions::of_cookie(headers, &cookie_name(headers))
+        .filter(|_| !headers.contains_key(AUTHORIZATION));
+    let Some(session) = session else {
+        return Ok((bearer_of(context, &presented(headers)?)?, None));
+    };
+    check_same_origin(method, headers)?;
+    Ok((
+        context
+            .console
+            .sessions
+            .find(session, !headers.contains_key(IN_BACKGROUND))?,
+        Some(session),
+    ))
+}
+
+pub(crate) fn bearer_of(
+    context: &AdminContext,
+    token: &Token,
+) -> Result<AdminCredential, AdminApiError> {
+    if context.admins.knows(token) {
+        return Ok(AdminCredential::Directory(token.id_text().to_owned()));
+    }
+    // Look the token up locally, so that unauthenticated requests never cause a query to the
+    // leader.
+    let hash = token.hash();
+    let known = |state: &ClusterState| match state.ticket(&hash) {
+        Some(ticket) => {
+            matches!(ticket.holder, TicketHolder::Role(..)).then_some(AdminCredential::Login(hash))
+        }
+        None => state
+            .staff()
+            .find(|staff| staff.token == hash)
+            .map(|staff| AdminCredential::User(staff.user.clone(), hash)),
+    };
+    context
+        .replica
+        .read(known)
+        .ok_or(AdminApiError::TokenUnknown)
+}
+
+fn has_own_origin(headers: &HeaderMap) -> bool {
+    let (Some(Ok(origin)), Some(Ok(host))) = (once(headers, &ORIGIN), once(headers, &HOST)) else {
+        return false;
+    };
+    matches!(origin.strip_suffix(host), Some("http://" | "https://"))
+}
+
+/// Accepts a cookie only from our own origin. `SameSite` does not exclude other ports of this host.
+pub(crate) fn check_same_origin(method: &Method, headers: &HeaderMap) -> Result<(), AdminApiError> {
+    let is_near = headers
+        .get("sec-fetch-site")
+        .is_none_or(|site| site == "same-origin" || site == "none");
+    let needs_origin = !method.is_safe() || headers.contains_key(ORIGIN);
+    (is_near && (!needs_origin || has_own_origin(headers)))
+        .then_some(())
+        .ok_or(AdminApiError::OriginForbidden)
+}
+
+/// Checks `Host` and `Origin`. A web page in the operator's browser can reach a loopback listener
+/// under a name of its choice (DNS rebinding). It has no token, but is rejected before that check.
+pub(crate) fn check_names(
+    context: &AdminContext,
+    headers: &HeaderMap,
+) -> Result<(), AdminApiError> {
+    let host = once(headers, &HOST)
+        .and_then(Result::ok)
+        .ok_or(AdminApiError::HostUnknown)?;
+    let name = match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
+        Some(_) | None => host,
+    };
+    let name = name.trim_matches(['[', ']']).to_ascii_lowercase();
+    let names = context.gateway.door.names();
+    let own = context
+        .identity
+        .config
+        .listen
+        .admin
+        .host()
+        .trim_matches(['[', ']']);
+    // Prometheus connects to a pod's IP address. DNS rebinding cannot affect an address.
+    let is_by_address = name.parse::<IpAddr>().is_ok() && headers.contains_key(AUTHORIZATION);
+    if !is_by_address && !names.knows_name(&name) && !own.eq_ignore_ascii_case(&name) {
+        return Err(AdminApiError::HostUnknown);
+    }
+    match once(headers, &ORIGIN) {
+        None => Ok(()),
+        Some(_) if has_own_origin(headers) => Ok(()),
+        Some(Ok(origin)) if names.origins.iter().any(|ours| ours == origin) => Ok(()),
+        Some(_) => Err(AdminApiError::OriginForbidden),
+    }
+}
+
+fn presented(headers: &HeaderMap) -> Result<Token, AdminApiError> {
+    let value = once(headers, &AUTHORIZATION).ok_or(AdminApiError::TokenMissing)?;
+    let value = value.map_err(|_repeated| AdminApiError::TokenMissing)?;
+    let (scheme, token) = value.split_once(' ').ok_or(AdminApiError::TokenMissing)?;
+    if !scheme.eq_ignore_ascii_case("bearer") {
+        return Err(AdminApiError::TokenMissing);
+    }
+    // A grant token is rejected here, before any lookup.
+    Token::parse_as(TokenClass::Admin, token).map_err(AdminApiError::TokenWrong)
+}
+
+/// Checks the permission and returns the caller. A node's `admin.token` has the administrator role,
+/// but is not a user.
+pub(crate) async fn authorize(
+    context: &AdminContext,
+    bearer: &AdminCredential,
+    needed: Permission,
+) -> Result<(Actor, Option<RoleAssignment>), AdminApiError> {
+    if let AdminCredential::Directory(id) = bearer {
+        let actor = Actor(context.replica.read(|state| state.token_actor(id)));
+        return require(context, None, needed).map(|()| (actor, None));
+    }
+    // Catch up, because the role may just have been removed through another node. Metrics are
+    // needed most without a quorum, so they do not depend on one.
+    if matches!(needed, Permission::Monitor | Permission::Identify) {
+        drop(tokio::time::timeout(MONITOR_WAIT, respond::catch_up(context)).await);
+    } else {
+        respond::catch_up(context).await?;
+    }
+    let mut staff = holder(context, bearer)?;
+    if matches!(bearer, AdminCredential::Login(_))
+        || context.replica.read(|state| state.is_sso_role(&staff.user))
+    {
+        Box::pin(sso_roles::confirm(context, &staff)).await?;
+        staff = holder(context, bearer)?;
+    }
+    require(context, Some(&staff), needed)?;
+    Ok((Actor(staff.user.clone()), Some(staff)))
+}
+
+/// The admin API's only permission check. `staff` is `None` for a node's `admin.token`.
+pub(crate) fn require(
+    context: &AdminContext,
+    staff: Option<&RoleAssignment>,
+    needed: Permission,
+) -> Result<(), AdminApiError> {
+    let role = staff.map_or(StaffRole::Administrator, |staff| staff.role);
+    let has = role.name();
+    let is_limited = |staff: &RoleAssignment| {
+        context
+            .replica
+            .read(|state| !state.role_servers(&staff.user).is_empty())
+    };
+    if needed == Permission::Approve && staff.is_some_and(is_limited) {
+        Err(AdminApiError::NotDecided(ApprovalFailure::Limited))
+    } else if role.may(needed) || (context.is_dev && role == StaffRole::Administrator) {
+        Ok(())
+    } else if needed == Permission::ReadPayloads {
+        Err(AdminApiError::NoAuditor { has })
+    } else {
+        let needed = needed.least_role().name();
+        Err(AdminApiError::Role { needed, has })
+    }
+}
+
+/// Finds the caller's unexpired role. Only hashes are compared, so timing reveals nothing about a
+/// token.
+fn holder(
+    context: &AdminContext,
+    bearer: &AdminCredential,
+) -> Result<RoleAssignment, AdminApiError> {
+    let now = respond::now(context);
+    let (user, token) = match bearer {
+        AdminCredential::Directory(_) => return Err(AdminApiError::RoleOver),
+        AdminCredential::User(user, token) => (user.clone(), *token),
+        AdminCredential::Login(hash) => {
+            match context.replica.read(|state| state.ticket(hash).cloned()) {
+                Some(Ticket {
+                    holder: TicketHolder::Role(user, token),
+                    until,
+                    is_used: false,
+                    ..
+                }) if now < until => (user, token),
+                Some(_) | None => return Err(AdminApiError::LoginOver),
+            }
+        }
+    };
+    let is_theirs = |staff: &&RoleAssignment| (staff.token, &staff.user) == (token, &user);
+    let staff = context
+        .replica
+        .read(|state| state.staff().find(is_theirs).cloned());
+    let staff = staff.ok_or(AdminApiError::RoleOver)?;
+    (now < staff.expires)
+        .then_some(staff)
+        .ok_or(AdminApiError::TokenExpired)
+}
+
+/// Aborts a streamed response when its reader's role or session ends.
+fn while_allowed(
+    context: Arc<AdminContext>,
+    bearer: AdminCredential,
+    session: Option<TokenHash>,
+    body: Body,
+) -> Body {
+    let role = Some(bearer).filter(|bearer| !matches!(bearer, AdminCredential::Directory(_)));
+    if body.size_hint().exact().is_some() || (role.is_none() && session.is_none()) {
+        return body;
+    }
+    Body::from_stream(stream::try_unfold(
+        ((context, role), body.into_data_stream()),
+        move |((context, role), mut pieces)| async move {
+            loop {
+                let next = tokio::time::timeout(STREAM_CHECK_EVERY, pieces.try_next()).await;
+                if let Some(bearer) = &role {
+                    holder(&context, bearer).map_err(axum::Error::new)?;
+                }
+                if let Some(session) = session {
+                    context
+                        .console
+                        .sessions
+                        .find(session, false)
+                        .map_err(axum::Error::new)?;
+                }
+                if let Ok(piece) = next {
+                    return piece.map(|piece| piece.zip(Some(((context, role), pieces))));
+                }
+            }
+        },
+    ))
+}
+
+/// A header's value. A repeated or non-text header is an error, because parsers could disagree on
+/// it.
+fn once<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<Result<&'h str, ()>> {
+    let mut values = headers.get_all(name).iter();
+    let value = values.next()?;
+    let text = value.to_str().map_err(|_| ());
+    Some(if values.next().is_none() {
+        text
+    } else {
+        Err(())
+    })
+}

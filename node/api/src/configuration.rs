@@ -1,0 +1,375 @@
+//! Configuration as code: the files of `tollbook export`, `plan` and `apply`, and their plans.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
+
+use crate::enum_schemas::{OnChangeWord, RoleWord, TwoPersonWord};
+use crate::{DestinationConfig, GrantBinding, OnChange, StaffRole, Transport, TwoPersonMode};
+
+/// A cluster's configuration. Objects are identified by name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Configuration {
+    /// The location of this schema, for editors. It is ignored.
+    #[serde(rename = "$schema", skip_serializing_if = "Option::is_none")]
+    pub schema: Option<String>,
+    /// Upstream MCP servers.
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "or_empty"
+    )]
+    pub servers: BTreeMap<String, ServerConfig>,
+    /// Policies.
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "or_empty"
+    )]
+    pub policies: BTreeMap<String, PolicyConfig>,
+    /// Shadow policies, by the name of their active policy. Without this field, shadows are left as
+    /// they are, even with `prune`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shadows: Option<BTreeMap<String, PolicyConfig>>,
+    /// Grants with a token. Grants from single sign-on are not listed here.
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "or_empty"
+    )]
+    pub grants: BTreeMap<String, GrantConfig>,
+    /// Assigned admin roles, by user name.
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "or_empty"
+    )]
+    pub roles: BTreeMap<String, RoleConfig>,
+    /// Where audit events, notifications and checkpoints are sent.
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "or_empty"
+    )]
+    pub destinations: BTreeMap<String, DestinationConfig>,
+    /// The SSO rules, as for `tollbook sso apply`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<BTreeMap<String, Value>>")]
+    pub sso: Option<Value>,
+    /// Replicated settings. One that is left out keeps its value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settings: Option<SettingsConfig>,
+}
+
+/// Deserializes null, such as a YAML section with only comments, as empty. Do not use this for a
+/// field whose absence lifts a restriction.
+fn or_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
+}
+
+/// An upstream server. It has either `url` or `command`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ServerConfig {
+    /// The URL of an HTTP server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// `sse` for a server that has only the HTTP+SSE transport.
+    #[serde(skip_serializing_if = "Transport::is_usual")]
+    pub transport: Transport,
+    /// Headers to send. Each value is a reference, such as `Bearer {stored:NAME}`, or `text:VALUE`.
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "or_empty"
+    )]
+    pub headers: BTreeMap<String, String>,
+    /// Names of client headers to forward.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_empty")]
+    pub pass_headers: Vec<String>,
+    /// Networks that the server's address must be in, such as `10.0.0.0/8`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub networks: Vec<String>,
+    /// PEM certificates of the only CAs that are trusted for this server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
+    /// Whether each request carries a signed assertion.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sign_requests: bool,
+    /// `stored:NAME` of the credential with a client certificate and its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_certificate: Option<String>,
+    /// The command and arguments of a stdio server.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub command: Vec<String>,
+    /// Environment variables of a stdio server, with values as for `headers`.
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "or_empty"
+    )]
+    pub env: BTreeMap<String, String>,
+    /// Directories that a stdio server may write to.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_empty")]
+    pub writes: Vec<String>,
+    /// What happens when the server's tools change. The default is `hold`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<OnChangeWord>")]
+    pub on_change: Option<OnChange>,
+    /// The hashes of each tool's accepted definitions. All others are quarantined. Without this
+    /// field, accepted tools are left as they are.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tools: Option<BTreeMap<String, Vec<String>>>,
+}
+
+/// A policy. It has exactly one of these fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct PolicyConfig {
+    /// The path of a JSON file, relative to this file. The admin API does not take this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// The policy as JSON text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+    /// The policy, written in place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<BTreeMap<String, Value>>")]
+    pub document: Option<Value>,
+}
+
+/// A grant. Changing its server or owner replaces it with one that has a new token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GrantConfig {
+    /// The server's name, if the grant has one server.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub server: String,
+    /// In place of `server`: the grant's servers, by name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub servers: Option<BTreeMap<String, GrantServerConfig>>,
+    /// The policy's name, for each server that names none. Without one, every call is denied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
+    /// The user who owns the grant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// A date or time. A duration, `90d` by default, counts only when the grant is created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<String>,
+    /// What the sender of its token must prove. Without this, the token works from anywhere.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binding: Option<GrantBinding>,
+}
+
+/// One of a grant's servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct GrantServerConfig {
+    /// The policy's name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
+    /// What the names of its tools begin with at `/mcp/`. The default is made from its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+}
+
+/// A role assignment. It has no token until one is issued with `tollbook role rotate`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RoleConfig {
+    /// The role.
+    #[schemars(with = "RoleWord")]
+    pub role: StaffRole,
+    /// Limits an approver to the calls of these servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub servers: Option<Vec<String>>,
+    /// As for a grant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<String>,
+}
+
+/// The settings that all nodes share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SettingsConfig {
+    /// Which changes need two-person approval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TwoPersonWord>")]
+    pub two_person: Option<TwoPersonMode>,
+    /// Payload capture.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capture: Option<CaptureConfig>,
+    /// How long audit records are retained: a duration such as `365d`, or `forever`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<String>,
+}
+
+/// Which payloads are captured, and for how long.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct CaptureConfig {
+    /// `none`, `arguments` or `all`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub level: Option<String>,
+    /// The largest payload to store, such as `256KiB`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<String>,
+    /// How long payloads are retained, such as `90d`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<String>,
+}
+
+/// The cluster's current configuration.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ExportedConfiguration {
+    /// The configuration.
+    pub configuration: Configuration,
+    /// What it leaves out.
+    pub warnings: Vec<String>,
+}
+
+/// A request to plan or apply a configuration.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PlanRequest {
+    /// The wanted configuration.
+    pub configuration: Configuration,
+    /// Remove the objects that it does not have.
+    #[serde(default)]
+    pub prune: bool,
+    /// Allow `prune` with a configuration that has no objects.
+    #[serde(default)]
+    pub allow_empty: bool,
+    /// Apply only if the plan still has this ID.
+    #[serde(default)]
+    pub plan: Option<String>,
+    /// Where the configuration came from, such as a git commit. It is recorded in the audit log.
+    #[serde(default)]
+    pub source: Option<String>,
+    /// Return links in place of the tokens of new grants.
+    #[serde(default)]
+    pub collect: bool,
+}
+
+/// What applying a configuration would change, or has changed.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ConfigurationPlan {
+    /// Identifies the cluster's configuration together with the wanted one.
+    pub id: String,
+    /// The changes, in the order in which they are applied.
+    pub changes: Vec<PlanItem>,
+    /// The objects that `prune` would also remove, such as `grant ci-bot`.
+    pub unmanaged: Vec<String>,
+    /// What is allowed, but may not be intended.
+    pub warnings: Vec<String>,
+}
+
+/// One change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlanItem {
+    /// Whether the object is added, changed or removed.
+    pub action: PlanAction,
+    /// The kind of object, such as `grant`.
+    pub kind: String,
+    /// The object's name.
+    pub name: String,
+    /// Whether the change can give access, or weakens a control.
+    pub widens: bool,
+    /// What changes, one line for each field.
+    pub details: Vec<String>,
+    /// The whole policies and tool definitions that the change puts into effect, by title. A policy
+    /// that several changes of a plan share is only in the first.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub documents: BTreeMap<String, String>,
+}
+
+/// What happens to an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum PlanAction {
+    /// It is created.
+    Add,
+    /// It is changed.
+    Change,
+    /// It is removed.
+    Remove,
+}
+
+/// The result of applying a configuration.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ConfigurationApplied {
+    /// The plan.
+    #[serde(flatten)]
+    pub plan: ConfigurationPlan,
+    /// Set if nothing has changed yet, because the plan waits for approval under this ID.
+    pub request: Option<String>,
+    /// The new grants. Their tokens are shown only once, and work once the plan is applied.
+    pub grants: Vec<IssuedGrant>,
+}
+
+/// A new grant's token, or the link where its owner collects it.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct IssuedGrant {
+    /// The grant's name.
+    pub name: String,
+    /// The URL for clients.
+    pub endpoint: String,
+    /// The token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// The link, which works once within 72 hours.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
+}
+
+impl fmt::Debug for IssuedGrant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "IssuedGrant({:?}, ..)", self.name)
+    }
+}
+
+impl Configuration {
+    /// The active and the shadow policies, each with its section and its name.
+    pub fn policies_mut(
+        &mut self,
+    ) -> impl Iterator<Item = (&'static str, &String, &mut PolicyConfig)> {
+        let active = self
+            .policies
+            .iter_mut()
+            .map(|(name, policy)| ("policies", name, policy));
+        let shadows = self.shadows.iter_mut().flatten();
+        active.chain(shadows.map(|(name, policy)| ("shadows", name, policy)))
+    }
+
+    /// The JSON Schema of configuration files.
+    #[must_use]
+    pub fn json_schema() -> Value {
+        let mut schema = schemars::schema_for!(Self);
+        // These keys hold YAML anchors, and are not sent to the admin API.
+        schema.insert("patternProperties".to_owned(), json!({"^x-": true}));
+        schema.to_value()
+    }
+}
+
+impl PlanItem {
+    /// The lines that show this change to a user.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let sign = match self.action {
+            PlanAction::Add => '+',
+            PlanAction::Change => '~',
+            PlanAction::Remove => '-',
+        };
+        let mark = if self.widens { "  (widens access)" } else { "" };
+        let object = format!("{} {}", self.kind, self.name);
+        let first = format!("{sign} {}{mark}", object.trim_end());
+        let details = self.details.iter().map(|detail| format!("    {detail}"));
+        let documents = self.documents.iter().flat_map(|(title, text)| {
+            let lines = text.lines().map(|line| format!("    | {line}"));
+            [format!("    {title}:")].into_iter().chain(lines)
+        });
+        let all = [first].into_iter().chain(details).chain(documents);
+        all.map(|line| tollbook_base::text::escape_line(&line).into_owned())
+            .collect()
+    }
+}

@@ -1,0 +1,194 @@
+//! Admin API types for console sessions, policy drafts, two-person approval and a user's view of
+//! their own grants.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{Finding, Grant, StaffRole, TwoPersonMode};
+
+/// A request for a session, with a token or a code.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SessionNew {
+    /// An admin token.
+    pub token: Option<String>,
+    /// The code from a link, or from the authorization server.
+    pub code: Option<String>,
+    /// The PKCE verifier, for a code from the authorization server.
+    pub verifier: Option<String>,
+}
+
+impl std::fmt::Debug for SessionNew {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SessionNew(..)")
+    }
+}
+
+/// The available sign-in methods.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SignInWays {
+    /// The URL of the SSO listener, if the node has one.
+    #[serde(rename = "people")]
+    pub sso: Option<String>,
+    /// Whether an identity provider is configured.
+    pub has_provider: bool,
+}
+
+/// A link that opens the console once, within 10 minutes.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleLink {
+    /// The path to append to the admin listener's address.
+    pub path: String,
+}
+
+impl std::fmt::Debug for ConsoleLink {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ConsoleLink(..)")
+    }
+}
+
+/// The caller.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Me {
+    /// The caller's name in audit records.
+    pub name: String,
+    /// The caller's role.
+    #[schemars(with = "super::enum_schemas::RoleWord")]
+    pub role: StaffRole,
+    /// False for a data directory's `admin.token`, which cannot approve.
+    #[serde(rename = "is_person")]
+    pub is_user: bool,
+    /// True under `tollbook dev`, where administrators read payloads and `admin.token` can approve
+    /// calls.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_dev: bool,
+}
+
+/// One revision of a policy.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PolicyText {
+    /// Hex digest of its canonical form.
+    pub digest: String,
+    /// The document as it was applied.
+    pub text: String,
+}
+
+/// The result of checking a valid draft policy.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DraftChecked {
+    /// Warnings to review.
+    pub warnings: Vec<Finding>,
+    /// How it differs from the active policy.
+    pub differences: Vec<PolicyDifference>,
+    /// Whether it would need two-person approval.
+    pub waits: bool,
+}
+
+/// One thing that a draft changes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct PolicyDifference {
+    /// `loosens`, `tightens`, `changes` or `neutral`.
+    pub direction: String,
+    /// The affected tool.
+    pub tool: Option<String>,
+    /// Its place in the draft, RFC 6901; none if the draft drops it.
+    pub pointer: Option<String>,
+    /// What changes, in words.
+    pub text: String,
+}
+
+/// A request to set which policy changes need two-person approval.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "SecondPersonNew")]
+pub struct TwoPersonNew {
+    /// The new setting.
+    #[schemars(with = "super::enum_schemas::TwoPersonWord")]
+    pub setting: TwoPersonMode,
+    /// The reason for changing the setting without approval; only with a data directory's
+    /// `admin.token`.
+    pub break_glass: Option<String>,
+}
+
+/// Which policy changes need two-person approval.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "SecondPersonSetting")]
+pub struct TwoPersonSetting {
+    /// The active setting.
+    #[schemars(with = "super::enum_schemas::TwoPersonWord")]
+    pub setting: TwoPersonMode,
+    /// The number of users who may approve.
+    pub approvers: usize,
+    /// When break-glass access was last used to change it.
+    pub glass_broken: Option<String>,
+    /// The reason given for that.
+    pub reason: Option<String>,
+    /// The ID of the approval request, if the requested setting is pending.
+    pub request: Option<String>,
+}
+
+/// Up to 100 grants that are not revoked, by name.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct UsagePage {
+    /// The grants.
+    pub grants: Vec<GrantUsage>,
+    /// Where the next page begins; none after the last.
+    pub after: Option<String>,
+}
+
+/// A grant and its usage.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct GrantUsage {
+    /// The grant.
+    pub grant: Grant,
+    /// Whether its clients use single sign-on, so that it has no token.
+    pub is_of_sign_ins: bool,
+    /// Its last call within 30 days, in microseconds since the Unix epoch.
+    pub last_used: Option<u64>,
+    /// The limits of its policy.
+    pub limits: Vec<LimitUsage>,
+}
+
+/// A rate limit or quota in its current window.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct LimitUsage {
+    /// What is counted.
+    pub counter: String,
+    /// `minute`, `hour`, `day` or `month`.
+    pub window: String,
+    /// The maximum allowed.
+    pub max: u64,
+    /// The amount used.
+    pub used: u64,
+}
+
+/// A grant, as its owner sees it.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct OwnGrant {
+    /// The grant and its limits.
+    pub usage: GrantUsage,
+    /// What its policy says of each tool that is not hidden.
+    pub tools: BTreeMap<String, Value>,
+    /// Whether other tools may be called.
+    pub allows_others: bool,
+    /// The credentials that the server needs from the grant's owner, and whether each is stored.
+    pub keys: BTreeMap<String, bool>,
+    /// The configuration for each client.
+    pub clients: Vec<ClientLines>,
+}
+
+/// The configuration for one MCP client.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ClientLines {
+    /// The name.
+    pub client: String,
+    /// The configuration text, without the token.
+    pub text: String,
+    /// Where to put the text.
+    pub place: String,
+    /// Where to put the token.
+    pub token: String,
+}

@@ -1,0 +1,35 @@
+//! JSON Schemas for the enums of the state crate, which has no schema library.
+
+use std::borrow::Cow;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+
+use tollbook_state::command::{
+    DestinationKind, EventFormat, NotificationKind, OnChange, StaffRole, TwoPersonMode,
+};
+
+macro_rules! schema_of_words {
+    ($schema:ident, $words:ident) => {
+        schema_of_words!($schema, $words, stringify!($words));
+    };
+    ($schema:ident, $words:ident, $name:expr) => {
+        pub(crate) enum $schema {}
+
+        impl JsonSchema for $schema {
+            fn schema_name() -> Cow<'static, str> {
+                $name.into()
+            }
+
+            fn json_schema(_: &mut SchemaGenerator) -> Schema {
+                json_schema!({ "type": "string", "enum": $words::ALL.map($words::name) })
+            }
+        }
+    };
+}
+
+schema_of_words!(DestinationKindWord, DestinationKind);
+schema_of_words!(EventFormatWord, EventFormat);
+schema_of_words!(NotificationKindWord, NotificationKind);
+schema_of_words!(OnChangeWord, OnChange);
+schema_of_words!(RoleWord, StaffRole);
+schema_of_words!(TwoPersonWord, TwoPersonMode, "SecondPerson");

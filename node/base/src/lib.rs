@@ -1,0 +1,8 @@
+//! Small utilities that several crates need: the clock, units, timestamps and safe text.
+
+pub mod clock;
+pub mod signals;
+pub mod suggest;
+pub mod text;
+pub mod times;
+pub mod units;

@@ -1,0 +1,545 @@
+//! Restores a backup into a new audit log.
+//!
+//! The old log is never continued: its lost nodes may have signed more than the backup holds, and
+//! no auditor accepts two histories under one log ID. The new log has its own ID and keys, names
+//! the old log's last checkpoint in its first record, and has a record for each restored object.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use thiserror::Error;
+
+use tollbook_base::clock::Clock;
+use tollbook_control::config::Config;
+use tollbook_control::dir::{ClusterKeys, DataDirBuilder, DirError};
+use tollbook_control::version::SOFTWARE;
+use tollbook_state::command::{
+    AdminCommand, Command, ConsoleCommand, ExportCommand, Genesis, GrantId, GrantPut, GrantRotate,
+    MAX_CLUSTER_VERSION, Micros, NewPart, OAuthCommand, PartCommand, PolicyPut, ScopedRole,
+    SealedDayKey, SenderCommand, ServerPut, ShadowCommand, ToolCommand, UserCommand,
+};
+use tollbook_state::{
+    Account, CommandResult, Counter, Grant, RowKind, State, StoredDayKey, UserKey, limits,
+};
+use tollbook_upstream::vault::VaultError;
+
+use crate::node::NodeError;
+use crate::offline::backup::Backup;
+use crate::offline::local_store::{OfflineCluster, storage};
+
+mod credentials;
+
+pub use self::credentials::RestoreKey;
+
+/// The actor of the changes in the new log.
+const ACTOR: &str = "restore";
+
+/// How a restore treats the backup's grants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grants {
+    /// No grant is restored, so each client needs a new one.
+    Drop,
+    /// All grants that were active are restored, even one that was revoked after the backup.
+    Keep,
+}
+
+/// Why nothing was restored. The directory is unchanged.
+#[derive(Debug, Error)]
+pub enum RestoreError {
+    /// The new directory cannot be created.
+    #[error(transparent)]
+    Dir(#[from] DirError),
+    /// No signed checkpoint covers the backup's audit log.
+    #[error("no signed checkpoint covers the backup's audit log; use another backup")]
+    NoCheckpoint,
+    /// The new audit log cannot be started or written.
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    /// The given key does not decrypt the credentials.
+    #[error(
+        "the key does not decrypt the backup's credentials; omit the key to restore everything \
+         else"
+    )]
+    Credentials(#[from] VaultError),
+    /// The state machine rejected a command.
+    #[error("cannot restore {what} from the backup: {answer}")]
+    Refused {
+        /// The kind of object.
+        what: &'static str,
+        /// The unexpected result.
+        answer: String,
+    },
+}
+
+/// Counts of the restored objects.
+#[derive(Clone, Debug, Default)]
+pub struct Restored {
+    pub servers: usize,
+    pub policies: usize,
+    /// Active grants.
+    pub grants: usize,
+    /// Counters whose window has not ended.
+    pub counters: usize,
+    pub credentials: usize,
+    /// The names of credentials that were lost because no key was given.
+    pub lost: Vec<String>,
+    /// Encrypted day keys of restored grants that were lost because no key was given.
+    pub lost_day_keys: usize,
+}
+
+/// Creates the data directory of a cluster's first node. On return it is either complete or absent.
+/// For `tell`, see [`OfflineCluster::start`]. `opens` decrypts the backup's credentials, which are
+/// otherwise lost.
+pub async fn restore(
+    backup: &Backup,
+    (grants, opens): (Grants, Option<&RestoreKey>),
+    root: &Path,
+    config: &Config,
+    tell: fn(&str),
+) -> Result<Restored, RestoreError> {
+    let prior = backup.newest_checkpoint();
+    let prior = prior.ok_or(RestoreError::NoCheckpoint)?;
+    let now = Clock::default().wall();
+    let open = opens.map(|opens| credentials::open(&backup.state, opens));
+    let open = open.transpose()?;
+    let making = DataDirBuilder::begin(root, &config.node.name)?;
+    let keys = ClusterKeys::for_first_node(config)?;
+    // Create a data key even without credentials, because users who sign in bring tokens to
+    // encrypt.
+    let sealed = match (backup.state.vault(), &keys.seal) {
+        (Some(_), Some(seal)) => credentials::seal(open.as_deref().unwrap_or_default(), seal)?,
+        _ => Vec::new(),
+    };
+    let dir = making.dir();
+    dir.make_peer_keys(config, now)?;
+    let genesis = Genesis {
+        origin: config.cluster.origin.clone(),
+        log_key: keys.log.verifier().to_string(),
+        members: vec![(config.node.id, dir.node_key()?.verifier().to_string())],
+        software: SOFTWARE.to_owned(),
+        prior: Some(prior),
+    };
+    let alone = OfflineCluster::start(dir, config, storage(dir)?, tell).await?;
+    // Always close the node, because its threads hold files in a directory that may be removed
+    // again.
+    let with = (grants, &*sealed, open.is_some());
+    let restored = take_over(&alone, genesis, &backup.state, with, now).await;
+    alone.close().await;
+    let restored = restored?;
+    making.finish(config, &keys)?;
+    Ok(match open {
+        Some(_) => Restored {
+            credentials: credentials::names(&backup.state).len(),
+            ..restored
+        },
+        None => Restored {
+            lost: credentials::names(&backup.state),
+            ..restored
+        },
+    })
+}
+
+async fn take_over(
+    alone: &OfflineCluster,
+    genesis: Genesis,
+    state: &State,
+    (grants, credentials, has_key): (Grants, &[Command], bool),
+    now: Micros,
+) -> Result<Restored, RestoreError> {
+    let software = || SOFTWARE.to_owned();
+    let begin = [
+        Command::Genesis(genesis),
+        Command::NodeStart {
+            software: software(),
+            start: alone.started,
+            speaks: MAX_CLUSTER_VERSION,
+        },
+        Command::Version {
+            version: MAX_CLUSTER_VERSION,
+        },
+    ];
+    put(alone, "the initial records", &begin).await?;
+    let live = state.grants().filter(|grant| {
+        grants == Grants::Keep
+            && grant.revoked_at.is_none()
+            && grant.expires.is_none_or(|expires| now < expires)
+    });
+    let source = RestoreSource {
+        state,
+        grants,
+        live: live.map(|grant| grant.id).collect(),
+        credentials,
+        has_key,
+        now,
+    };
+    for kind in state.row_kinds() {
+        let (what, commands) = source.commands(kind);
+        put(alone, what, &commands).await?;
+    }
+    let stop = Command::NodeStop {
+        software: software(),
+    };
+    put(alone, "the final records", &[stop]).await?;
+    Ok(Restored {
+        servers: state.servers().count(),
+        policies: state.policies().count(),
+        grants: source.live.len(),
+        counters: source.counters().len(),
+        lost_day_keys: source.lost_day_keys(),
+        ..Restored::default()
+    })
+}
+
+/// The inputs from which a restore's commands are built.
+struct RestoreSource<'a> {
+    state: &'a State,
+    grants: Grants,
+    /// The grants to restore.
+    live: BTreeSet<GrantId>,
+    /// Already encrypted for the new cluster.
+    credentials: &'a [Command],
+    /// Whether the credentials include the payload secret, which encrypted day keys need.
+    has_key: bool,
+    now: Micros,
+}
+
+impl RestoreSource<'_> {
+    /// The name of a kind of row in errors, and the commands that restore those rows. The match
+    /// lists every kind, so that a new one does not compile until it is handled here.
+    fn commands(&self, kind: RowKind) -> (&'static str, Vec<Command>) {
+        let state = self.state;
+        match kind {
+            RowKind::Server => ("a server", state.servers().map(server).collect()),
+            RowKind::Inventory => ("a server's tools", inventories(state)),
+            RowKind::Policy => ("a policy", state.policies().map(policy).collect()),
+            RowKind::Shadow => ("a shadow policy", state.shadows().map(shadow).collect()),
+RowKind::User => ("a user's ID", users(state)),
+            RowKind::Grant => ("a grant", self.live_grants()),
+            RowKind::DayKey => ("a day key", self.day_keys()),
+            RowKind::Counter => ("a quota", quotas(&self.counters())),
+            RowKind::Connector => ("a server's OAuth settings", connectors(state)),
+            RowKind::SignInRules => ("the SSO rules", sign_in_rules(state)),
+            RowKind::SsoUser => ("a user", sso_users(state, &self.live)),
+            RowKind::Sums => ("a label's counter", sums(state)),
+            RowKind::Role if self.grants == Grants::Keep => ("a role", roles(state)),
+            RowKind::ChangeControl => ("the two-person setting", vec![two_person(state)]),
+            RowKind::Capture => ("the capture setting", vec![capture(state)]),
+            RowKind::Destination => ("a destination", destinations(state)),
+            RowKind::Retention => ("the retention or a legal hold", retention(state)),
+            RowKind::Credential => ("a credential", self.credentials.to_vec()),
+            // With `--grants drop` no token of the lost cluster works.
+            RowKind::Role
+            // The new log has its own members, records and revisions.
+            | RowKind::Cluster
+            | RowKind::LogProgress
+            | RowKind::FormerPolicy
+            // Calls ended with the lost nodes.
+            | RowKind::Call
+            // An approval may have been used since the backup.
+            | RowKind::Request
+            // All users sign in again, because clients' tokens depend on a key that no backup has.
+            | RowKind::Session => ("nothing", Vec::new()),
+        }
+    }
+
+    fn live_grants(&self) -> Vec<Command> {
+        let all = || self.live.iter().filter_map(|id| self.state.grant(id));
+        let live = || all().filter(|held| !held.is_part());
+        // The servers of an SSO grant are set again at its next sign-in.
+        let several = live().filter(|held| held.has_token() && self.state.has_parts(&held.id));
+        let puts = live().map(|held| grant(held, self.now));
+        let bindings = live().filter_map(|held| {
+            Some(Command::from(SenderCommand::Bind {
+                actor: ACTOR.to_owned(),
+                grant: held.id,
+                binding: self.state.binding(&held.id)?.clone(),
+            }))
+        });
+        puts.chain(live().filter_map(|held| turn(held, self.now)))
+            .chain(bindings)
+            .chain(several.flat_map(|held| parts(self.state, held)))
+            .collect()
+    }
+
+    /// The restored node encrypts the plaintext keys of an older backup when it starts.
+    fn day_keys(&self) -> Vec<Command> {
+        let plain = self.state.plain_day_keys();
+        let plain = plain.filter(|(grant, ..)| self.live.contains(grant));
+        let mut puts: Vec<_> = plain
+            .filter_map(|(grant, day, key)| key.map(|key| Command::DayKeyPut { grant, day, key }))
+            .collect();
+        for grant in self.live.iter().copied().filter(|_| self.has_key) {
+            let keys: Vec<_> = self.sealed_keys(grant).collect();
+            puts.extend(
+                keys.chunks(limits::DAY_KEYS_PUT)
+                    .map(|keys| Command::SealedKeysPut {
+                        grant,
+                        keys: keys.to_vec(),
+                        replaces: false,
+                    }),
+            );
+        }
+        puts
+    }
+
+    fn sealed_keys(&self, grant: GrantId) -> impl Iterator<Item = (u32, SealedDayKey)> {
+        let days = self.state.days_with_keys(grant);
+        days.filter_map(move |day| match self.state.day_key(&grant, day)? {
+            StoredDayKey::Sealed(sealed) => Some((day, sealed)),
+            StoredDayKey::Plain(_) | StoredDayKey::OnDisk => None,
+        })
+    }
+
+    fn lost_day_keys(&self) -> usize {
+        let grants = self.live.iter().filter(|_| !self.has_key);
+        grants.flat_map(|grant| self.sealed_keys(*grant)).count()
+    }
+
+    /// The counters whose window has not ended. An earlier release counted each spelling of a
+    /// user's name separately, so those are merged.
+    fn counters(&self) -> Vec<Counter> {
+        let mut totals = BTreeMap::<_, u64>::new();
+        for (key, used) in self.state.counters().filter(|(key, _)| self.now < key.end) {
+            let mut key = key.clone();
+            if let Account::Owner(name) = &mut key.account {
+                *name = UserKey::of(name).into();
+            }
+            let total = totals.entry(key).or_default();
+            *total = total.saturating_add(used).min(limits::AMOUNT_MAX);
+        }
+        let counters = totals.into_iter().map(|(key, used)| Counter { key, used });
+        counters.collect()
+    }
+}
+
+async fn put(
+    alone: &OfflineCluster,
+    what: &'static str,
+    commands: &[Command],
+) -> Result<(), RestoreError> {
+    for result in alone.commit(commands).await? {
+        if !matches!(
+            result,
+            CommandResult::Put { .. } | CommandResult::Recorded { .. }
+        ) {
+            let answer = result.to_string();
+            return Err(RestoreError::Refused { what, answer });
+        }
+    }
+    Ok(())
+}
+
+fn server(server: &tollbook_state::Server) -> Command {
+    Command::ServerPut(ServerPut {
+        actor: ACTOR.to_owned(),
+        server: server.id,
+        name: server.name.clone(),
+        upstream: server.upstream.clone(),
+        expected: 0,
+    })
+}
+
+fn policy(policy: &tollbook_state::Policy) -> Command {
+    Command::PolicyPut(PolicyPut {
+        actor: ACTOR.to_owned(),
+        name: policy.name.clone(),
+        digest: policy.digest,
+        text: policy.text.clone(),
+        rules: policy.rules.clone(),
+        limits: policy.limits.clone(),
+        expected: Some(0),
+    })
+}
+
+fn shadow(shadow: &tollbook_state::ShadowPolicy) -> Command {
+    Command::from(ShadowCommand::Put {
+        actor: ACTOR.to_owned(),
+        name: shadow.name.clone(),
+        digest: shadow.digest,
+        text: shadow.text.clone(),
+    })
+}
+
+/// Restores a grant. If two tokens are valid, this uses the older one, and [`turn`] adds the newer.
+fn grant(grant: &Grant, now: Micros) -> Command {
+    Command::GrantPut(GrantPut {
+        actor: ACTOR.to_owned(),
+        grant: grant.id,
+        label: grant.label.clone(),
+        owner: grant.owner.clone(),
+        server: grant.server,
+        policy: grant.policy.clone(),
+        token: grant.former_at(now).unwrap_or(grant.token),
+        not_before: grant.not_before,
+        expires: grant.expires,
+        expected: 0,
+    })
+}
+
+/// A grant's own server comes first, so that its default prefix is free for another.
+fn parts(state: &State, grant: &Grant) -> Vec<Command> {
+    let mut parts: Vec<_> = state.parts_of(grant).collect();
+    parts.sort_by_key(|(_, part)| part.is_part());
+    let add = |(prefix, part): (Cow<'_, str>, &Grant)| PartCommand::Add {
+        actor: ACTOR.to_owned(),
+        grant: grant.id,
+        owner: grant.owner.clone(),
+        part: NewPart {
+            id: part.id,
+            server: part.server,
+            policy: part.policy.clone(),
+        },
+        prefix: prefix.into(),
+    };
+    parts.into_iter().map(add).map(Command::from).collect()
+}
+
+/// Repeats a grant's last rotation, if the previous token is still valid.
+fn turn(grant: &Grant, now: Micros) -> Option<Command> {
+    let former = grant.former.filter(|former| now < former.until)?;
+    Some(Command::GrantRotate(GrantRotate {
+        actor: ACTOR.to_owned(),
+        grant: grant.id,
+        token: grant.token,
+        overlap_until: former.until,
+        expected: None,
+    }))
+}
+
+fn quotas(counters: &[Counter]) -> Vec<Command> {
+    let puts = counters.chunks(limits::COUNTERS_PUT);
+    let puts = puts.map(|counters| Command::CountersPut {
+        actor: ACTOR.to_owned(),
+        counters: counters.to_vec(),
+    });
+    puts.collect()
+}
+
+fn connectors(state: &State) -> Vec<Command> {
+    let puts = state
+        .connectors()
+        .map(|connector| OAuthCommand::ConnectorPut {
+            actor: ACTOR.to_owned(),
+            connector: connector.clone(),
+            credentials: Vec::new(),
+        });
+    puts.map(Command::from).collect()
+}
+
+fn sign_in_rules(state: &State) -> Vec<Command> {
+    let put = state.sign_in_rules().map(|rules| OAuthCommand::RulesPut {
+        actor: ACTOR.to_owned(),
+        text: rules.text.clone(),
+    });
+    put.into_iter().map(Command::from).collect()
+}
+
+fn users(state: &State) -> Vec<Command> {
+    let users: Vec<_> = state.users().cloned().collect();
+    let imports = users
+        .chunks(limits::IMPORTED)
+        .map(|users| UserCommand::Import {
+            users: users.to_vec(),
+            grants: Vec::new(),
+        });
+    imports.map(Command::from).collect()
+}
+
+/// Restores SSO users, including their removal and their revoked grants. `kept` holds the restored
+/// grants.
+fn sso_users(state: &State, kept: &BTreeSet<GrantId>) -> Vec<Command> {
+    let sso_users = state.sso_users().cloned().map(|mut sso_user| {
+        sso_user
+            .grants
+            .retain(|_, id| kept.contains(id) || state.is_revoked(id));
+        OAuthCommand::SsoUserRestore(sso_user)
+    });
+    sso_users.map(Command::from).collect()
+}
+
+fn inventories(state: &State) -> Vec<Command> {
+    let inventories = state.servers().map(|server| {
+        ToolCommand::InventoryRestore(
+            state.inventory(server.id),
+            state.tools_of(server.id).cloned().collect(),
+        )
+    });
+    let tools = state.servers().flat_map(|server| state.tools_of(server.id));
+    let variants = tools.filter_map(|tool| state.variants(tool.server, &tool.name));
+    let variants = variants.cloned().map(ToolCommand::VariantsRestore);
+    let pins = state
+        .servers()
+        .filter(|server| state.pinned_hashes(server.id).is_some());
+    let pins = pins.map(|server| AdminCommand::ToolsPin {
+        actor: ACTOR.to_owned(),
+        server: server.id,
+        hashes: state.accepted_hashes(server.id),
+    });
+    let commands = inventories.chain(variants).map(Command::from);
+    commands.chain(pins.map(Command::from)).collect()
+}
+
+fn sums(state: &State) -> Vec<Command> {
+    let sums = state
+        .stored_sums()
+        .map(|(account, sums)| ToolCommand::SumsRestore(account.clone(), sums.to_vec()));
+    sums.map(Command::from).collect()
+}
+
+/// A role from SSO comes back when its user signs in.
+fn roles(state: &State) -> Vec<Command> {
+    let assigned = state
+        .staff()
+        .filter(|staff| !state.is_sso_role(&staff.user));
+    let roles = assigned.map(|staff| AdminCommand::RoleAssign {
+        actor: ACTOR.to_owned(),
+        role: ScopedRole {
+            staff: staff.clone(),
+            servers: state.role_servers(&staff.user).to_vec(),
+        },
+        replaces: None,
+    });
+    roles.map(Command::from).collect()
+}
+
+fn two_person(state: &State) -> Command {
+    let force = ConsoleCommand::Force {
+        actor: ACTOR.to_owned(),
+        setting: state.two_person(),
+        reason: None,
+    };
+    force.into()
+}
+
+fn capture(state: &State) -> Command {
+    Command::CapturePut {
+        actor: ACTOR.to_owned(),
+        setting: state.capture(),
+    }
+}
+
+/// Exports begin again, with the first record of the new log.
+fn destinations(state: &State) -> Vec<Command> {
+    let puts = state
+        .destinations()
+        .map(|one| ExportCommand::DestinationPut {
+            actor: ACTOR.to_owned(),
+            name: one.name.clone(),
+            settings: one.settings.clone(),
+            skips_existing: false,
+        });
+    puts.map(Command::from).collect()
+}
+
+fn retention(state: &State) -> Vec<Command> {
+    let holds = state.legal_holds().map(|hold| ExportCommand::HoldPut {
+        actor: ACTOR.to_owned(),
+        hold: hold.clone(),
+    });
+    let setting = ExportCommand::RetentionPut {
+        actor: ACTOR.to_owned(),
+        retention_us: state.retention_us(),
+    };
+    holds.chain([setting]).map(Command::from).collect()
+}

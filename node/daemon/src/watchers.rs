@@ -1,0 +1,147 @@
+//! Background tasks that watch the node's cluster membership, clock and disk until it stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollbook_base::clock::Timestamper;
+use tollbook_control::cluster::status::NodeStatusProbe;
+use tollbook_control::identity::Identity;
+use tollbook_gate::gateway::Gateway;
+use tollbook_raft::{Member, NodeId};
+use tollbook_state::CommandResult;
+use tollbook_state::command::{Command, Micros};
+
+/// The polling interval of each watcher.
+const WATCHER_CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Asks the leader for its applied index once a second.
+pub(crate) async fn watch_leader(probe: Arc<NodeStatusProbe>) {
+    loop {
+        let applied = probe.ask_leader().await;
+        probe
+            .gateway
+            .health
+            .set_leader_applied(applied.unwrap_or(0));
+        if probe.gateway.health.stops_within(WATCHER_CHECK_EVERY).await {
+            return;
+        }
+    }
+}
+
+/// Accepts the machine's clock again once it has been steady for a while after a jump. The leader,
+/// whose clock sets the audit log's time, records that.
+pub(crate) async fn follow_clock(gateway: Arc<Gateway>, stamps: Arc<Timestamper>) {
+    loop {
+        if gateway.health.stops_within(WATCHER_CHECK_EVERY).await {
+            return;
+        }
+        if !stamps.follow() {
+            continue;
+        }
+        if gateway.members.status().leads {
+            let actor = format!("node {}", gateway.sessions.node);
+            let accepted = gateway
+                .replica
+                .commit(&Command::ClockAccept { actor })
+                .await;
+            if let Err(error) = accepted {
+                tracing::warn!(%error, "the new time is not recorded yet; calls wait");
+                continue;
+            }
+        }
+        stamps.settled();
+        tracing::warn!("the clock has been steady since it jumped; calls are accepted again");
+    }
+}
+
+/// Closes intents as `unknown` once their outcome can no longer arrive.
+pub(crate) async fn settle(gateway: Arc<Gateway>) {
+    let mut deadline_us = 0;
+    loop {
+        // Never shortened by a reload: calls that began before it keep their longer deadline.
+        let deadlines = gateway.deadlines();
+        let deadline = deadlines.longest_call().saturating_add(deadlines.settle);
+        deadline_us = deadline_us.max(u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX));
+        if gateway.health.stops_within(WATCHER_CHECK_EVERY).await {
+            return;
+        }
+        // Only the leader, whose clock stamps the entries, decides which calls are overdue.
+        if !gateway.members.status().leads {
+            continue;
+        }
+        let before = Micros(gateway.replica.now().0.saturating_sub(deadline_us));
+        let due = gateway
+            .replica
+            .read(|state| state.open_calls().any(|call| call.admitted < before));
+        if due && let Err(error) = gateway.replica.commit(&Command::Settle { before }).await {
+            tracing::warn!(%error, "cannot close in-flight calls that are past their timeout");
+        }
+    }
+}
+
+/// Raises the cluster version once all members support a newer one.
+pub(crate) async fn watch_cluster_version(gateway: Arc<Gateway>) {
+    loop {
+        raise_version(&gateway).await;
+        if gateway.health.stops_within(WATCHER_CHECK_EVERY).await {
+            return;
+        }
+    }
+}
+
+/// On the leader, raises the cluster version to the highest that every member supports.
+pub(crate) async fn raise_version(gateway: &Gateway) {
+    let Some(version) = spoken_by_all(gateway) else {
+        return;
+    };
+    match gateway.replica.commit(&Command::Version { version }).await {
+        Ok(CommandResult::Put { changed: false, .. }) => {}
+        Ok(CommandResult::Put { .. }) => tracing::info!(version, "raised the cluster version"),
+        Ok(other) => tracing::warn!(version, result = %other, "cannot raise the cluster version"),
+        Err(error) => tracing::warn!(version, %error, "cannot raise the cluster version"),
+    }
+}
+
+/// The version to raise the cluster to. `None` if there is none, or if a member is silent, because
+/// it may come back with an older version.
+fn spoken_by_all(gateway: &Gateway) -> Option<u16> {
+    let status = gateway.members.status();
+    let is_here = |(id, member): (&NodeId, &Member)| {
+        *id == status.node
+            || member
+                .heard
+                .is_some_and(|heard| heard.ago < WATCHER_CHECK_EVERY)
+    };
+    if !status.leads || !status.members.iter().all(is_here) {
+        return None;
+    }
+    gateway.replica.read(|state| {
+        let speaks = |node| state.started(node).map_or(0, |started| started.speaks);
+        let members = state.members().nodes.iter();
+        let lowest = members.map(|member| speaks(member.node)).min()?;
+        (lowest > state.version()).then_some(lowest)
+    })
+}
+
+/// Rejects new intents while the free disk space is below the reserve.
+pub(crate) async fn watch_disk(identity: Arc<Identity>, gateway: Arc<Gateway>) {
+    loop {
+        let dir = identity.dir.root().to_owned();
+        let looked = tokio::task::spawn_blocking(move || rustix::fs::statvfs(&dir)).await;
+        match looked {
+            Ok(Ok(disk)) => {
+                let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+                let reserve = gateway.limits.reserve_of(bytes(disk.f_blocks));
+                *identity.disk_free.lock() = Some(bytes(disk.f_bavail));
+                gateway.health.set_disk_low(bytes(disk.f_bavail) < reserve);
+            }
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot read the free disk space");
+            }
+            Err(error) => tracing::warn!(%error, "cannot read the free disk space"),
+        }
+        if gateway.health.stops_within(WATCHER_CHECK_EVERY).await {
+            return;
+        }
+    }
+}

@@ -1,0 +1,398 @@
+//! The `OpenID` Connect identity provider: its metadata, its keys and its claims about a user.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+use jsonwebtoken::jwk::Jwk;
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use tollbook_base::clock::Moment;
+use tollbook_state::command::Subject;
+use tollbook_state::limits;
+
+use super::claims::UserClaims;
+use super::client::{AuthorizationAttempt, ClientSettings, GroupsSource, IssuerClient, Tokens};
+use super::connector::takes_secret_in_body;
+use super::discovery::{self, IssuerMetadata, is_same_issuer, lists};
+use super::error::OAuthError;
+use super::fetch::Fetcher;
+use super::id_token::{self, Claims, GOOGLE};
+use super::rules::{ExchangeForm, MissingGroups, Rules};
+
+/// How long metadata and keys are cached.
+const BELIEVED_FOR: Duration = Duration::from_hours(1);
+/// How much longer they stay in use if the provider does not respond.
+const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(60);
+
+/// The provider of one revision of the rules.
+#[derive(Debug)]
+pub struct Provider {
+    pub rules: Rules,
+    pub revision: u64,
+    pub fetcher: Fetcher,
+    published: Mutex<Option<(Arc<ProviderMetadataAndKeys>, Moment)>>,
+}
+
+#[derive(Debug)]
+struct ProviderMetadataAndKeys {
+    metadata: IssuerMetadata,
+    keys: Vec<Jwk>,
+}
+
+/// A user, as the provider has just identified them.
+#[derive(Debug)]
+pub(crate) struct IdentifiedUser {
+    pub(crate) owner: String,
+    pub(crate) subject: Subject,
+    pub(crate) groups: Vec<String>,
+}
+
+/// The provider's report of a user's groups after a refresh.
+#[derive(Debug)]
+pub(super) enum RefreshedGroups {
+    Listed {
+        groups: Vec<String>,
+        in_id_token: bool,
+    },
+    /// All available sources have responded, and none has the claim.
+    Missing,
+    /// There is neither an ID token nor a userinfo endpoint.
+    NoSource,
+}
+
+impl Provider {
+    pub fn new(rules: Rules, revision: u64, fetcher: &Fetcher) -> Self {
+        let fetcher = fetcher.reaching(&rules.provider.networks);
+        Self {
+            rules,
+            revision,
+            fetcher,
+            published: Mutex::default(),
+        }
+    }
+
+    async fn published(&self) -> Result<Arc<ProviderMetadataAndKeys>, OAuthError> {
+        let now = self.fetcher.clock.moment();
+        let old = match &mut *self.published.lock() {
+            Some((known, until)) if now < *until => return Ok(Arc::clone(known)),
+            // One caller refreshes the cache, while the others continue with the stale entry.
+            Some((known, until)) => {
+                *until = now.after(ASKED_AGAIN_AFTER);
+                Some(Arc::clone(known))
+            }
+            None => None,
+        };
+        self.discover().await.or_else(|error| old.ok_or(error))
+    }
+
+    async fn discover(&self) -> Result<Arc<ProviderMetadataAndKeys>, OAuthError> {
+        let issuer = &self.rules.provider.issuer;
+        let mut places = discovery::places(&self.fetcher, issuer)?;
+        places.reverse();
+        let metadata = Box::pin(discovery::issuer(&self.fetcher, &places, issuer)).await?;
+        if metadata.authorization_endpoint.is_empty() {
+            return Err(OAuthError::NoBrowser);
+        }
+        // Entra supports PKCE without advertising it. The nonce ties a code to its browser anyway.
+        if lists(metadata.code_challenge_methods_supported.as_deref(), "S256") == Some(false) {
+            return Err(OAuthError::NoPkce);
+        }
+        let unreadable = || OAuthError::Unreadable {
+            what: "identity provider's key set",
+        };
+        let url = metadata.jwks_uri.as_ref().ok_or_else(unreadable)?;
+        let set = Box::pin(
+            self.fetcher
+                .get(&self.fetcher.target(url)?, HeaderMap::new()),
+        )
+        .await?;
+        let keys = id_token::key_set(&set).ok_or_else(unreadable)?;
+        let published = Arc::new(ProviderMetadataAndKeys { metadata, keys });
+        let until = self.fetcher.clock.moment().after(BELIEVED_FOR);
+        *self.published.lock() = Some((Arc::clone(&published), until));
+        Ok(published)
+    }
+
+    pub(super) async fn client(
+        &self,
+        redirect: String,
+        secret: Option<String>,
+    ) -> Result<IssuerClient, OAuthError> {
+        let (metadata, given) = (
+            self.published().await?.metadata.clone(),
+            &self.rules.provider,
+        );
+        let mut parameters = given.parameters.clone();
+        // Google issues a refresh token for this parameter, and rejects `offline_access`.
+        if is_same_issuer(&given.issuer, GOOGLE) {
+            parameters
+                .entry("access_type".to_owned())
+                .or_insert_with(|| "offline".to_owned());
+        }
+        let settings = ClientSettings {
+            scopes: given
+                .scopes
+                .clone()
+                .unwrap_or_else(|| self.default_scopes(&metadata)),
+            secret_in_body: takes_secret_in_body(&metadata),
+            metadata,
+            client_id: given.client_id.clone(),
+            registered: false,
+            expiry: None,
+            client_credentials: false,
+            redirect,
+            resource: None,
+            parameters,
+            networks: given.networks.clone(),
+        };
+        Ok(IssuerClient::new(&self.fetcher, settings, secret))
+    }
+
+    /// The scopes that the rules need and the provider lists. It may reject any other scope.
+    fn default_scopes(&self, metadata: &IssuerMetadata) -> Vec<String> {
+        let given = &self.rules.provider;
+        let listed = |scope| lists(metadata.scopes_supported.as_deref(), scope);
+        let is_of_profile = matches!(
+            &*given.owner,
+            "name" | "nickname" | "oid" | "preferred_username" | "upn"
+        );
+        let all = [
+            ("openid", true),
+            (
+                "email",
+                given.owner == "email" || listed("email") != Some(false),
+            ),
+            ("offline_access", listed("offline_access") != Some(false)),
+            ("profile", is_of_profile && listed("profile") == Some(true)),
+            (
+                "groups",
+                given.groups.is_some() && listed("groups") == Some(true),
+            ),
+        ];
+        let wanted = all.into_iter().filter(|(_, is_wanted)| *is_wanted);
+        wanted.map(|(scope, _)| scope.to_owned()).collect()
+    }
+
+    /// Identifies the user from the tokens of this attempt. Also records in `tokens` where the
+    /// groups came from.
+    pub(crate) async fn identify(
+        &self,
+        tokens: &mut Tokens,
+        attempt: &AuthorizationAttempt,
+    ) -> Result<IdentifiedUser, OAuthError> {
+        let (given, refused) = (&self.rules.provider, |why| OAuthError::IdToken { why });
+        let token = tokens
+            .id_token
+            .as_ref()
+            .ok_or_else(|| refused("it is missing"))?;
+        let mut claims = UserClaims(vec![self.verify(token).await?]);
+        if claims.text("nonce") != Some(&attempt.nonce) {
+            return Err(refused("its nonce belongs to another sign-in"));
+        }
+        let id = claims
+            .text("sub")
+            .ok_or_else(|| refused("it names no account"))?
+            .to_owned();
+        let lacks_groups = self.lacks_groups(&claims);
+        if lacks_groups || claims.find(&given.owner).is_none() {
+            claims.0.extend(self.userinfo(tokens, &id).await?);
+        }
+        let owner = claims.text(&given.owner).ok_or_else(|| {
+            refused("the claim named by `provider.owner` is missing or is not a valid name")
+        })?;
+        if given.trust_email != Some(true) && claims.is_unverified_email(&given.owner) {
+            return Err(refused(
+                "the e-mail address that names the user is not verified; if users cannot change \
+                 their address there, an administrator can set `provider.trust_email`",
+            ));
+        }
+        let groups = self.groups(&claims)?;
+        if groups.is_none() {
+            // Providers leave the claim out for a user without groups, but also if a scope or a
+            // mapping is missing.
+            let claim = self.groups_claim();
+            tracing::warn!(
+                owner,
+                claim,
+                "the provider sent no groups claim; the user is taken to be in no group"
+            );
+        }
+        tokens.groups_source = Some(GroupsSource {
+            claim: self.groups_claim().to_owned(),
+            is_renewed: lacks_groups && groups.is_some(),
+            in_id_token: !lacks_groups,
+        });
+        Ok(IdentifiedUser {
+            owner: owner.to_owned(),
+            subject: Subject {
+                issuer: given.issuer.clone(),
+                id,
+            },
+            groups: groups.unwrap_or_default(),
+        })
+    }
+
+    /// Reads a user's groups with renewed tokens.
+    pub(super) async fn groups_now(
+        &self,
+        tokens: &Tokens,
+        subject: &Subject,
+    ) -> Result<RefreshedGroups, OAuthError> {
+        let mut claims = UserClaims(Vec::new());
+        if let Some(token) = &tokens.id_token {
+            claims.0.push(self.verify(token).await?);
+            if claims.text("sub") != Some(&subject.id) {
+                return Err(OAuthError::IdToken {
+                    why: "it belongs to another account",
+                });
+            }
+        }
+        let in_id_token = !self.lacks_groups(&claims);
+        if !in_id_token {
+            claims.0.extend(self.userinfo(tokens, &subject.id).await?);
+            if claims.0.is_empty() {
+                return Ok(RefreshedGroups::NoSource);
+            }
+            // `missing_groups` applies to ID tokens, and there is none.
+            if tokens.id_token.is_none() && claims.groups(self.groups_claim())?.is_none() {
+                return Ok(RefreshedGroups::Missing);
+            }
+        }
+        let listed = |groups| RefreshedGroups::Listed {
+            groups,
+            in_id_token,
+        };
+        Ok(self
+            .groups(&claims)?
+            .map_or(RefreshedGroups::Missing, listed))
+    }
+
+    async fn verify(&self, token: &str) -> Result<Claims, OAuthError> {
+        let given = &self.rules.provider;
+        let by = |known: Arc<ProviderMetadataAndKeys>| {
+            id_token::verify(token, &known.keys, &known.metadata.issuer, &given.client_id)
+        };
+        if let Some(claims) = by(self.published().await?)? {
+            return Ok(claims);
+        }
+        // The provider may have a new key.
+        by(self.discover().await?)?.ok_or(OAuthError::IdToken {
+            why: "it is not signed by any of the provider's keys",
+        })
+    }
+
+    /// The claim that lists a user's groups; empty if the rules name none.
+    pub(super) fn groups_claim(&self) -> &str {
+        self.rules.provider.groups.as_deref().unwrap_or_default()
+    }
+
+    /// Whether the userinfo endpoint must be asked for the groups.
+    fn lacks_groups(&self, claims: &UserClaims) -> bool {
+        let given = &self.rules.provider;
+        let is_settled = given.missing_groups == Some(MissingGroups::Empty) && !claims.0.is_empty();
+        !is_settled
+            && given
+                .groups
+                .as_ref()
+                .is_some_and(|name| claims.find(name).is_none())
+    }
+
+    /// The userinfo endpoint's claims for this account; `None` if the provider has no such
+    /// endpoint.
+    async fn userinfo(&self, tokens: &Tokens, id: &str) -> Result<Option<Claims>, OAuthError> {
+        let published = self.published().await?;
+        let Some(url) = &published.metadata.userinfo_endpoint else {
+            return Ok(None);
+        };
+        let headers = HeaderMap::from_iter([(AUTHORIZATION, tokens.header("Bearer "))]);
+        let cause = match Box::pin(self.fetcher.get(&self.fetcher.target(url)?, headers)).await {
+            Ok(Value::Object(claims)) if claims.get("sub").is_some_and(|sub| sub == id) => {
+                return Ok(Some(claims));
+            }
+            Ok(_) => OAuthError::Unreadable {
+                what: "response, which must be plain JSON with the `sub` of the ID token,",
+            },
+            Err(error) => error,
+        };
+        Err(OAuthError::Userinfo(cause.into()))
+    }
+
+    /// Whether a string is not a group in the rules, but contains one. It may be `a,b` or a single
+    /// group with a space in its name, and a guess could give too much access either way.
+    fn is_joined(&self, text: &str) -> bool {
+        let is_edge =
+            |c: Option<char>| c.is_none_or(|c| c.is_whitespace() || ",;|[]\"'".contains(c));
+        let is_part = |group: &str| {
+            text.match_indices(group).any(|(at, _)| {
+                let (before, rest) = text.split_at(at);
+                is_edge(before.chars().next_back())
+                    && is_edge(rest.split_at(group.len()).1.chars().next())
+            })
+        };
+        self.rules.groups().all(|group| group != text) && self.rules.groups().any(is_part)
+    }
+
+    /// `None` if the claim is missing, and the rules do not say what that means.
+    fn groups(&self, claims: &UserClaims) -> Result<Option<Vec<String>>, OAuthError> {
+        let given = &self.rules.provider;
+        let Some(name) = &given.groups else {
+            return Ok(Some(Vec::new()));
+        };
+        if claims.text(name).is_some_and(|text| self.is_joined(text)) {
+            return Err(OAuthError::Groups {
+                claim: name.clone(),
+                why: "it joins several groups in one string; have the provider send a list",
+            });
+        }
+        match (claims.groups(name)?, given.missing_groups) {
+            (None, Some(MissingGroups::Empty)) => Ok(Some(Vec::new())),
+            (None, Some(MissingGroups::Refuse)) => Err(OAuthError::Groups {
+                claim: name.clone(),
+                why: "the provider did not send it, and `provider.missing_groups` is `refuse`",
+            }),
+            (Some(all), _)
+                if all.iter().map(|one| one.len() + 1).sum::<usize>() > limits::GROUPS_BYTES =>
+            {
+                Err(OAuthError::Groups {
+                    claim: name.clone(),
+                    why: "their names exceed 32 KiB; have the provider send only the application's \
+                         groups",
+                })
+            }
+            (groups, _) => Ok(groups),
+        }
+    }
+
+    /// Exchanges a user's token for one with another audience.
+    pub(super) async fn exchange(
+        &self,
+        client: &IssuerClient,
+        own: &Tokens,
+        audience: &str,
+    ) -> Result<Tokens, OAuthError> {
+        const ACCESS: &str = "urn:ietf:params:oauth:token-type:access_token";
+        let scope = format!("{}/.default", audience.trim_end_matches("/.default"));
+        let form: &[(&str, &str)] = match self.rules.provider.exchange {
+            ExchangeForm::Entra => &[
+                ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"),
+                ("requested_token_use", "on_behalf_of"),
+                ("assertion", &own.access),
+                ("scope", &scope),
+            ],
+            ExchangeForm::Rfc8693 => &[
+                (
+                    "grant_type",
+                    "urn:ietf:params:oauth:grant-type:token-exchange",
+                ),
+                ("subject_token", &own.access),
+                ("subject_token_type", ACCESS),
+                ("requested_token_type", ACCESS),
+                ("audience", audience),
+            ],
+        };
+        client.ask_for_tokens(form).await
+    }
+}

@@ -1,0 +1,395 @@
+//! The SSO rules that `tollbook sso apply` takes: the identity provider, and which users get which
+//! policy on which server, and which admin role.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+use thiserror::Error;
+use url::Url;
+
+use tollbook_control::config::read_duration;
+use tollbook_state::command::{CHANGE_SETS, OAUTH, OAUTH_OPTIONS, StaffRole};
+use tollbook_upstream::secret::Reference;
+
+use super::client::check_parameters;
+use super::discovery::lists;
+use super::fetch::is_network;
+use super::redirects;
+
+/// A validated SSO rules document.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rules {
+    version: String,
+    pub provider: ProviderSettings,
+    /// For each server, the first matching rule decides.
+    pub grants: Vec<GrantRule>,
+    /// The first rule that matches a user gives them their admin role.
+    #[serde(default)]
+    pub roles: Vec<RoleRule>,
+    /// Older nodes cannot read the field, even if its list is empty.
+    #[serde(skip)]
+    has_roles_field: bool,
+    #[serde(default = "hours::<1>", deserialize_with = "duration")]
+    pub access: Duration,
+    #[serde(default = "hours::<720>", deserialize_with = "duration")]
+    pub(crate) unused: Duration,
+    #[serde(default = "hours::<4>", deserialize_with = "duration")]
+    pub(crate) grace: Duration,
+    #[serde(default)]
+    pub(crate) redirects: Vec<String>,
+    #[serde(default)]
+    pub(crate) client_documents: Vec<String>,
+}
+
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ProviderSettings {
+    pub(crate) issuer: String,
+    pub(super) client_id: String,
+    #[serde(default, deserialize_with = "secret")]
+    pub(super) client_secret: Option<Reference>,
+    /// The claim that names a user.
+    pub(super) owner: String,
+    /// The claim that lists a user's groups.
+    pub(super) groups: Option<String>,
+    pub(super) missing_groups: Option<MissingGroups>,
+    /// The administrator vouches for addresses that the provider calls unverified.
+    pub(super) trust_email: Option<bool>,
+    /// If `None`, the scopes are chosen from the provider's metadata.
+    #[serde(default, deserialize_with = "words")]
+    pub(super) scopes: Option<Vec<String>>,
+    #[serde(default)]
+    pub(super) networks: Vec<String>,
+    #[serde(default)]
+    pub(super) parameters: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) exchange: ExchangeForm,
+}
+
+/// What it means if the provider does not send the groups claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum MissingGroups {
+    /// An ID token without the claim means that the user is in no group. The userinfo endpoint is
+    /// not asked.
+    Empty,
+    /// Every user should have the claim, so its absence is an error.
+    Refuse,
+}
+
+/// How a user's token is exchanged for one with another audience.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ExchangeForm {
+    Entra,
+    #[default]
+    Rfc8693,
+}
+
+/// A rule that gives users a policy on a server.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GrantRule {
+    /// The server's name.
+    pub server: String,
+    /// The policy's name.
+    pub policy: String,
+    #[serde(default, deserialize_with = "list")]
+    groups: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "list")]
+    owners: Option<Vec<String>>,
+}
+
+/// A rule that gives users an admin role.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RoleRule {
+    pub role: StaffRole,
+    #[serde(default)]
+    groups: Vec<String>,
+    #[serde(default)]
+    owners: Vec<String>,
+    /// Limits an approver to the calls of these servers.
+    #[serde(default, deserialize_with = "list")]
+    pub servers: Option<Vec<String>>,
+}
+
+/// Why a document is rejected.
+#[derive(Debug, Error)]
+pub enum RulesError {
+    /// It is not JSON, or has a field that is unknown, missing, or of the wrong type.
+    #[error("the SSO rules cannot be read")]
+    Shape(#[from] serde_json::Error),
+    /// It has text that is often pasted along with JSON, but is not JSON.
+    #[error("the SSO rules cannot be read: {advice}")]
+    Decorated {
+        /// What the text is, and what to do.
+        advice: &'static str,
+        /// The parser's error, with the position.
+        source: serde_json::Error,
+    },
+    /// A value has the right type, but is invalid.
+    #[error("in the SSO rules, `{member}` must {wanted}")]
+    Value {
+        /// The field's name.
+        member: &'static str,
+        /// The requirement that it violates.
+        wanted: &'static str,
+    },
+}
+
+/// Names a comment or a code fence, if that is what the JSON parser stopped at.
+fn explain(text: &str, source: serde_json::Error) -> RulesError {
+    let line = text.lines().nth(source.line().saturating_sub(1));
+    let rest = line.and_then(|line| line.get(source.column().saturating_sub(1)..));
+    let rest = rest.filter(|_| source.is_syntax()).unwrap_or_default();
+    let advice = if rest.starts_with("```") {
+        "they contain a Markdown code fence; remove it"
+    } else if ["//", "/*", "#"].iter().any(|mark| rest.starts_with(mark)) {
+        "JSON has no comments; remove the comment"
+    } else {
+        return RulesError::Shape(source);
+    };
+    RulesError::Decorated { advice, source }
+}
+
+impl Rules {
+    /// Parses and validates a document. Does not check that its servers and policies exist.
+    pub fn parse(text: &str) -> Result<Self, RulesError> {
+        let mut rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
+        rules.has_roles_field = serde_json::from_str::<Value>(text)?.get("roles").is_some();
+        let check = |holds: bool, member, wanted| {
+            holds
+                .then_some(())
+                .ok_or(RulesError::Value { member, wanted })
+        };
+        let provider = &rules.provider;
+        check(rules.version == "1", "version", "be \"1\"")?;
+        check(
+            (Duration::from_mins(5)..=hours::<24>()).contains(&rules.access),
+            "access",
+            "be from `5m` to `24h`",
+        )?;
+        check(
+            (rules.access..=hours::<8784>()).contains(&rules.unused),
+            "unused",
+            "be from `access` to `366d`",
+        )?;
+        check(rules.grace <= hours::<168>(), "grace", "be `7d` at most")?;
+        check(
+            !provider.client_id.is_empty(),
+            "provider.client_id",
+            "not be empty",
+        )?;
+        check(
+            lists(provider.scopes.as_deref(), "openid").unwrap_or(true),
+            "provider.scopes",
+            "include `openid`",
+        )?;
+        check(
+            provider.networks.iter().all(|text| is_network(text)),
+            "provider.networks",
+            "be networks like `10.0.0.0/8`",
+        )?;
+        check(
+            check_parameters(&provider.parameters).is_ok(),
+            "provider.parameters",
+            "not include parameters that the gateway sets itself, such as `scope` or `state`",
+        )?;
+        check(
+            rules.grants.iter().all(GrantRule::can_match),
+            "grants",
+            "have no name that is empty or has a space at either end",
+        )?;
+        rules.roles.iter().try_for_each(RoleRule::check)?;
+        let uses_groups = rules.grants.iter().any(|rule| rule.groups.is_some())
+            || rules.roles.iter().any(|rule| !rule.groups.is_empty());
+        check(
+            provider.groups.is_some() || !uses_groups,
+            "provider.groups",
+            "name a claim, since the rules name groups",
+        )?;
+        check(
+            rules.redirects.iter().all(|text| is_redirect(text)),
+            "redirects",
+            "be absolute URLs without a fragment, using `https` or an application's own scheme",
+        )?;
+        check(
+            rules
+                .client_documents
+                .iter()
+                .all(|host| url::Host::parse(host).is_ok()),
+            "client_documents",
+            "be host names, like `claude.ai`",
+        )?;
+        Ok(rules)
+    }
+
+    /// The lowest cluster version at which every node can read this document.
+    pub fn cluster_version(&self) -> u16 {
+        if self.has_roles_field {
+            CHANGE_SETS
+        } else if self.provider.missing_groups.is_some() || self.provider.trust_email.is_some() {
+            OAUTH_OPTIONS
+        } else {
+            OAUTH
+        }
+    }
+
+    /// Additional checks for a new document. One that an earlier release stored need not pass them.
+    pub fn check_new(&self) -> Result<(), RulesError> {
+        let can_match = self
+            .redirects
+            .iter()
+            .all(|entry| redirects::can_match(entry));
+        can_match.then_some(()).ok_or(RulesError::Value {
+            member: "redirects",
+            wanted: "have `*` only at the end of a path, as in `https://app.example/oauth/*`",
+        })
+    }
+
+    /// The groups that any rule names.
+    pub(super) fn groups(&self) -> impl Iterator<Item = &str> {
+        let lists = self.grants.iter().filter_map(|rule| rule.groups.as_ref());
+        let lists = lists.chain(self.roles.iter().map(|rule| &rule.groups));
+        lists.flatten().map(String::as_str)
+    }
+
+    /// The rule that gives a user their admin role, if any does.
+    pub fn role_of(&self, is_user: impl Fn(&str) -> bool, groups: &[String]) -> Option<&RoleRule> {
+        self.roles.iter().find(|rule| {
+            rule.owners.iter().any(|named| is_user(named))
+                || rule.groups.iter().any(|named| groups.contains(named))
+        })
+    }
+
+    /// The rule that decides a user's access to a server, and its index. `None` means no access.
+    pub fn decide(
+        &self,
+        server: &str,
+        is_user: impl Fn(&str) -> bool,
+        groups: &[String],
+    ) -> Option<(usize, &GrantRule)> {
+        self.grants
+            .iter()
+            .enumerate()
+            .find(|(_, rule)| rule.server == server && rule.matches(&is_user, groups))
+    }
+}
+
+impl RoleRule {
+    fn check(&self) -> Result<(), RulesError> {
+        let mut names = self.groups.iter().chain(&self.owners).peekable();
+        let wanted = if names.peek().is_none() {
+            "each name `groups` or `owners`, because no role is for everybody"
+        } else if names.any(|name| name.is_empty() || name.trim() != name) {
+            "have no name that is empty or has a space at either end"
+        } else if self
+            .servers
+            .as_ref()
+            .is_some_and(|servers| servers.is_empty() || self.role != StaffRole::Approver)
+        {
+            "have `servers` only for the role `approver`, and not empty"
+        } else {
+            return Ok(());
+        };
+        Err(RulesError::Value {
+            member: "roles",
+            wanted,
+        })
+    }
+}
+
+impl GrantRule {
+    /// A stray space would let the rule's users fall through to the next rule, which may allow
+    /// more.
+    fn can_match(&self) -> bool {
+        let users = self.groups.iter().chain(&self.owners).flatten();
+        let mut names = users.chain([&self.server, &self.policy]);
+        names.all(|name| !name.is_empty() && name.trim() == name)
+    }
+
+    /// An empty list matches no user. Only a rule without any list matches all users.
+    fn matches(&self, is_user: impl Fn(&str) -> bool, groups: &[String]) -> bool {
+        (self.groups.is_none() && self.owners.is_none())
+            || self.owners.iter().flatten().any(|named| is_user(named))
+            || self
+                .groups
+                .iter()
+                .flatten()
+                .any(|named| groups.contains(named))
+    }
+}
+
+fn is_redirect(text: &str) -> bool {
+    let never = [
+        "about",
+        "blob",
+        "data",
+        "file",
+        "http",
+        "javascript",
+        "vbscript",
+    ];
+    Url::parse(text).is_ok_and(|url| url.fragment().is_none() && !never.contains(&url.scheme()))
+}
+
+const fn hours<const HOURS: u64>() -> Duration {
+    Duration::from_hours(HOURS)
+}
+
+fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+    read_duration(&String::deserialize(from)?)
+        .ok_or_else(|| D::Error::custom("expected a duration such as `30m`, `1h` or `30d`"))
+}
+
+/// Rejects `null`. Treating it as an absent list would open a rule to all users.
+fn list<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
+    Vec::deserialize(from).map(Some)
+}
+
+/// Deserializes a list, or a single string of space-separated words.
+fn words<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
+    let value = Value::deserialize(from)?;
+    match value.as_str() {
+        Some(text) => Ok(Some(text.split_whitespace().map(str::to_owned).collect())),
+        None => Vec::deserialize(value).map(Some).map_err(D::Error::custom),
+    }
+}
+
+/// A value that is not a reference is most likely the secret itself, so the error does not quote
+/// it.
+fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Reference>, D::Error> {
+    match Reference::parse(&String::deserialize(from)?) {
+        Ok(Reference::Exchange(_) | Reference::Own(_)) | Err(_) => Err(D::Error::custom(
+            "`client_secret` must be `stored:NAME`, `file:PATH`, `env:VAR` or `cred:NAME`",
+        )),
+        Ok(reference) => Ok(Some(reference)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_and_code_fences_are_named() {
+        for (text, ending) in [
+            ("// rules\n{}", "remove the comment"),
+            (
+                "{\r\n  \"version\": \"1\", /* one */\r\n}",
+                "remove the comment",
+            ),
+            ("```json\n{}\n```", "code fence; remove it"),
+            ("{\"version\": 1}", "cannot be read"),
+            ("", "cannot be read"),
+        ] {
+            let error = Rules::parse(text).unwrap_err().to_string();
+            assert!(error.ends_with(ending), "{text}: {error}");
+        }
+    }
+}

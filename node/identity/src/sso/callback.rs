@@ -1,0 +1,244 @@
+//! Redirect callbacks: from the identity provider, and then optionally from a server's issuer.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, Response, StatusCode};
+use sha2::{Digest as _, Sha256};
+
+use tollbook_base::times::after;
+use tollbook_control::names::{is_reserved_actor, is_user_name};
+use tollbook_state::SHARED;
+use tollbook_state::command::{AuthorizationCode, OAuthCommand, ServerId, SignInId, SsoUserPut};
+
+use super::flow::{Flow, FlowStep, STEP_WITHIN, lost};
+use super::rejected::Rejected;
+use super::token::{proof, random_id};
+use super::{AuthorizationServer, SsoRouteResult, page};
+use crate::oauth::error::OAuthError;
+use crate::oauth::form::Parameters;
+use crate::oauth::provider::{IdentifiedUser, Provider};
+use crate::oauth::random::random_text;
+use crate::oauth::store::TokenSlot;
+
+/// The lifetime of an authorization code.
+const CODE_WITHIN: Duration = Duration::from_secs(60);
+
+impl AuthorizationServer {
+    pub(super) async fn signed_in(
+        &self,
+        answer: &Parameters,
+        headers: &HeaderMap,
+    ) -> SsoRouteResult {
+        let flow = self.flow(answer, headers)?;
+        Ok(self.leave(&flow, Box::pin(self.take_sso_user(&flow, answer)).await))
+    }
+
+    pub(super) async fn connected(
+        &self,
+        answer: &Parameters,
+        headers: &HeaderMap,
+    ) -> SsoRouteResult {
+        let flow = self.flow(answer, headers)?;
+        Ok(self.leave(&flow, Box::pin(self.take_tokens(&flow, answer)).await))
+    }
+
+    async fn take_sso_user(&self, flow: &Flow, answer: &Parameters) -> SsoRouteResult {
+        let (provider, store) = (self.broker.provider()?, &self.broker.store);
+        if !matches!(&flow.step, FlowStep::Provider(at) if *at == provider.rules.provider.issuer) {
+            return Err(lost());
+        }
+        let client = self.broker.provider_client(&provider).await?;
+        let mut tokens = client.redeem(&flow.attempt, answer).await?;
+        let sso_user = Box::pin(provider.identify(&mut tokens, &flow.attempt)).await?;
+        self.check_name(&sso_user)?;
+        let slot = TokenSlot::Provider(sso_user.owner.clone());
+        let put = |code| {
+            Ok(OAuthCommand::SsoUserPut(SsoUserPut {
+                subject: self
+                    .broker
+                    .stored_subject(&sso_user.owner, &sso_user.subject)
+                    .unwrap_or_else(|| sso_user.subject.clone()),
+                groups: sso_user.groups.clone(),
+                tokens: store.seal_replacing_current(&slot, &tokens)?,
+                code,
+            }))
+        };
+        if let Some(own) = flow.own {
+            self.check_own_access(own, &provider, &sso_user)?;
+            store.apply(|| put(None)).await?;
+            return self.finish_own(own, flow, sso_user.owner.clone()).await;
+        }
+        self.check_access(flow, &provider, &sso_user)?;
+        let (code, response) = match self.send_to_issuer(flow, &sso_user)? {
+            Some((ticket, onward)) => (Some(ticket), onward),
+            None => self.finish(flow, &sso_user.owner)?,
+        };
+        store.apply(|| put(code.clone())).await?;
+        self.probe.wait_until_applied().await;
+        Ok(response)
+    }
+
+    fn check_name(&self, sso_user: &IdentifiedUser) -> Result<(), Rejected> {
+        let name = &sso_user.owner;
+        let is_allowed = self.broker.store.replica.read(|state| {
+            // A known account is renamed, and takes its role along.
+            let known = state.user_of_account(&sso_user.subject);
+            let has_role =
+                known.is_some_and(|user| state.role_assignment_of(user.name()).is_some());
+            is_user_name(state, name) && !(has_role && is_reserved_actor(name))
+        });
+        if name != SHARED && is_allowed {
+            return Ok(());
+        }
+        Err(Rejected::denied(
+            "your name at the identity provider is too long, is reserved, or has an invisible \
+             character or a space at one end; ask an administrator to correct it there",
+        ))
+    }
+
+    /// Checks the SSO rules. A user who has a grant with a static token may connect an account for
+    /// it regardless of the rules.
+    fn check_access(
+        &self,
+        flow: &Flow,
+        provider: &Provider,
+        sso_user: &IdentifiedUser,
+    ) -> Result<(), Rejected> {
+        let (name, owner) = (self.broker.server_name(&flow.server), &sso_user.owner);
+        let has_grant = || {
+            self.broker.store.replica.read(|state| {
+                let mut live = state
+                    .grants()
+                    .filter(|grant| grant.revoked_at.is_none() && !grant.is_of_sign_ins());
+                live.any(|grant| {
+                    grant.server == flow.server && state.is_owned_by(grant.owner.as_deref(), owner)
+                })
+            })
+        };
+        let allowed = self
+            .broker
+            .allowed(provider, flow.server, (owner, &sso_user.groups));
+        if !allowed.is_empty() || (flow.client.is_none() && has_grant()) {
+            return Ok(());
+        }
+        tracing::info!(
+            owner,
+            server = name,
+            "a user signed in, but no SSO rule gives them access"
+        );
+        let server = if flow.server == ServerId::ALL {
+            "any server".to_owned()
+        } else {
+            format!("`{name}`")
+        };
+        Err(Rejected::denied(&format!(
+            "no rule gives you access to {server}; ask an administrator"
+        )))
+    }
+
+    /// If the server needs a per-user account that is not connected yet, returns the redirect to
+    /// its issuer, and the ticket that identifies the user on return.
+    fn send_to_issuer(
+        &self,
+        flow: &Flow,
+        sso_user: &IdentifiedUser,
+    ) -> Result<Option<(AuthorizationCode, Response<Bytes>)>, Rejected> {
+        let (store, owner) = (&self.broker.store, sso_user.owner.clone());
+        let each_owner = store.replica.read(|state| {
+            state
+                .connector(&flow.server)
+                .is_some_and(|one| one.each_owner)
+        });
+        let slot = TokenSlot::Server(flow.server, Some(owner.clone()));
+        if !each_owner || (flow.client.is_some() && store.tokens(&slot)?.is_some()) {
+            return Ok(None);
+        }
+        let (client, connector) = self.broker.server_client(&flow.server)?;
+        let id = SignInId(random_id()?);
+        let next = flow.next(FlowStep::Issuer {
+            ticket: id,
+            connector: connector.id,
+        });
+        let ticket = AuthorizationCode {
+            id,
+            proof: next.proof(),
+            redirect: [0; 32],
+            client: [0; 32],
+            client_name: String::new(),
+            owner,
+            server: flow.server,
+            until: after(store.now(), STEP_WITHIN),
+        };
+        let onward = page::redirect(&client.address(&next.attempt)?);
+        Ok(Some((ticket, self.remember(&next, onward)?)))
+    }
+
+    async fn take_tokens(&self, flow: &Flow, answer: &Parameters) -> SsoRouteResult {
+        let FlowStep::Issuer { ticket, connector } = &flow.step else {
+            return Err(lost());
+        };
+        let (store, server, connector) = (&self.broker.store, flow.server, *connector);
+        let (client, present) = self.broker.server_client(&server)?;
+        if present.id != connector {
+            return Err(OAuthError::Changed.into());
+        }
+        let tokens = client.redeem(&flow.attempt, answer).await?;
+        self.catch_up().await?;
+        // The ticket is gone if the user was removed while the browser was at the issuer.
+        let ticket = store.replica.read(|state| state.code(ticket).cloned());
+        let ticket = ticket.filter(|one| {
+            one.proof == flow.proof() && one.server == server && store.now() < one.until
+        });
+        let owner = &ticket.ok_or_else(lost)?.owner;
+        let slot = TokenSlot::Server(server, Some(owner.clone()));
+        store
+            .apply(|| {
+                Ok(OAuthCommand::Connect {
+                    server,
+                    connector,
+                    tokens: store.seal_replacing_current(&slot, &tokens)?,
+                })
+            })
+            .await?;
+        let (code, response) = self.finish(flow, owner)?;
+        if let Some(code) = code {
+            store
+                .apply(|| Ok(OAuthCommand::CodePut(code.clone())))
+                .await?;
+        }
+        self.probe.wait_until_applied().await;
+        Ok(response)
+    }
+
+    /// The final response to the browser, and the code that must be stored before it is sent.
+    fn finish(
+        &self,
+        flow: &Flow,
+        owner: &str,
+    ) -> Result<(Option<AuthorizationCode>, Response<Bytes>), Rejected> {
+        let Some(client) = &flow.client else {
+            return Ok((
+                None,
+                page::message(
+                    StatusCode::OK,
+                    "Connected",
+                    "you can close this page and retry the call",
+                ),
+            ));
+        };
+        let id = random_id()?;
+        let text = format!("{}.{}", String::from_utf8_lossy(&id), random_text());
+        let code = AuthorizationCode {
+            id: SignInId(id),
+            proof: proof(&client.id, &client.challenge, &text),
+            redirect: Sha256::digest(client.redirect.as_str()).into(),
+            client: client.id,
+            client_name: client.name.clone(),
+            owner: owner.to_owned(),
+            server: flow.server,
+            until: after(self.broker.store.now(), CODE_WITHIN),
+        };
+        Ok((Some(code), self.send_back(client, &[("code", &text)])))
+    }
+}

@@ -1,0 +1,335 @@
+//! Approval requests: how they are stored, decided, invalidated and removed.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use sha2::{Digest, Sha256};
+
+use tollbook_audit::record::Approval;
+use tollbook_audit::{Record, hex};
+
+use crate::apply_helpers::{ApproverRuling, CommandStepResult, within};
+use crate::audit::entry::Entry;
+use crate::audit::evidence::day_of;
+use crate::audit::text;
+use crate::command::{CallId, CredentialId, GrantId, Micros, Permission, Resealed};
+use crate::dispatch::tools::ToolTables;
+use crate::effects::{ApprovalFailure, CommandResult};
+use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ToolRow};
+use crate::rows::{OpenCall, Row};
+use crate::{State, limits};
+
+/// The characters of a request ID, chosen so that none is easily mistaken for another.
+const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
+const ID_CHARS: usize = 6;
+/// An approval that is given late can still be used for this long.
+const USABLE_US: u64 = 15 * 60 * 1_000_000;
+
+impl ApprovalRequest {
+    /// Whether the request stores arguments from this day, counted from the Unix epoch.
+    #[must_use]
+    pub fn has_arguments_of(&self, day: u32) -> bool {
+        !self.parts.is_empty() && day_of(self.asked) == day
+    }
+
+    /// Whether an in-flight call is using this approval.
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        self.terms.as_ref().is_some_and(|of| of.used_by.is_some())
+    }
+
+    /// Extends the expiry so that a late approval can still be used, by no more than the rule's own
+    /// lifetime.
+    fn leave_time_to_call(&mut self, now: Micros) {
+        if self.terms.is_some() {
+            let time = self.until.0.saturating_sub(self.asked.0).min(USABLE_US);
+            self.until = self.until.max(Micros(now.0.saturating_add(time)));
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        self.parts
+            .iter()
+            .map(Vec::len)
+            .chain([size_of_val(&*self.rules)])
+            .sum()
+    }
+}
+
+impl ToolTables {
+    pub(crate) fn insert_request(&mut self, request: ApprovalRequest) -> ToolRow {
+        let id = request.id.clone();
+        self.remove_request(&id);
+        self.requests_by_grant.insert((request.grant, id.clone()));
+        self.requests_by_end.insert((request.until, id.clone()));
+        self.request_bytes = self.request_bytes.saturating_add(request.bytes());
+        self.requests.insert(id.clone(), request);
+        ToolRow::Request(id)
+    }
+
+    fn remove_request(&mut self, id: &str) {
+        if let Some(request) = self.requests.remove(id) {
+            self.request_bytes = self.request_bytes.saturating_sub(request.bytes());
+            self.requests_by_grant.remove(&(request.grant, id.into()));
+            self.requests_by_end.remove(&(request.until, request.id));
+        }
+    }
+}
+
+impl State {
+    /// All approval requests, ordered by ID. Expired ones are included until they are
+    /// garbage-collected.
+    pub fn requests(&self) -> impl Iterator<Item = &ApprovalRequest> {
+        self.tools.requests.values()
+    }
+
+    /// The request with this id.
+    #[must_use]
+    pub fn request(&self, id: &str) -> Option<&ApprovalRequest> {
+        self.tools.requests.get(id)
+    }
+
+    /// The requests of one grant.
+    pub fn requests_of(&self, grant: GrantId) -> impl Iterator<Item = &ApprovalRequest> {
+        let from = self.tools.requests_by_grant.range((grant, String::new())..);
+        from.take_while(move |(of, _)| *of == grant)
+            .filter_map(|(_, id)| self.request(id))
+    }
+
+    /// Every value that a data key encrypts, with the ID and version that it is bound to.
+    pub fn sealed_values(&self) -> impl Iterator<Item = (CredentialId, u64, &[u8])> {
+        let parts = self.requests().flat_map(|request| {
+            (0..)
+                .zip(&request.parts)
+                .map(|(at, part)| (CredentialId(request.call.0), at, &**part))
+        });
+        self.credentials()
+            .map(|one| (one.id, one.version, &*one.sealed))
+            .chain(parts)
+    }
+
+    /// The ID for a new request of a grant; `None` if a system limit is reached.
+    pub(crate) fn next_request_id(&self, grant: GrantId, call: CallId) -> Option<String> {
+        let waits = |request: &&ApprovalRequest| {
+            request.status == ApprovalStatus::Waiting && self.now() < request.until
+        };
+        let has_room = self.requests_of(grant).filter(waits).count() < limits::WAITING_PER_GRANT
+            && self.tools.requests.len() < limits::REQUESTS
+            && self.tools.request_bytes < limits::REQUESTS_BYTES;
+        let letter = |byte: &u8| {
+            ALPHABET
+                .get(usize::from(byte & 31))
+                .copied()
+                .map(char::from)
+        };
+        let random = Sha256::digest(call.0);
+        let mut ids = random
+            .windows(ID_CHARS)
+            .map(|bytes| bytes.iter().filter_map(letter).collect());
+        ids.find(|id: &String| has_room && self.request(id).is_none())
+    }
+
+    /// Stores a request. Its arguments are retained only while it is pending.
+    pub(crate) fn request_put(&mut self, entry: &mut Entry, mut request: ApprovalRequest) {
+        if request.status != ApprovalStatus::Waiting {
+            request.parts.clear();
+        }
+        entry.touch(Row::Tools(self.tools.insert_request(request)));
+    }
+
+    /// Assigns the approval to a call. No other call can use it while that call is open.
+    pub(crate) fn request_use(&mut self, entry: &mut Entry, id: String, call: CallId) {
+        if let Some(mut request) = self.request(&id).cloned()
+            && let Some(terms) = &mut request.terms
+        {
+            terms.used_by = Some(call);
+            return self.request_put(entry, request);
+        }
+        self.request_remove(entry, id);
+    }
+
+    /// The call has ended. Its approval is used up, unless the call provably did not run.
+    pub(crate) fn request_settle(
+        &mut self,
+        entry: &mut Entry,
+        open: &OpenCall,
+        may_have_run: bool,
+    ) {
+        if self.tools.requests.is_empty() {
+            return;
+        }
+        let is_of_call = |request: &&ApprovalRequest| {
+            request.terms.as_ref().and_then(|terms| terms.used_by) == Some(open.call)
+        };
+        let Some(mut request) = self.requests_of(open.grant).find(is_of_call).cloned() else {
+            return;
+        };
+        match &mut request.terms {
+            Some(terms) if !may_have_run => {
+                terms.used_by = None;
+                self.request_put(entry, request);
+            }
+            Some(_) | None => self.request_remove(entry, request.id),
+        }
+    }
+
+    fn request_remove(&mut self, entry: &mut Entry, id: String) {
+        self.tools.remove_request(&id);
+        entry.touch(Row::Tools(ToolRow::Request(id)));
+    }
+
+    pub(crate) fn decide(
+        &mut self,
+        entry: &mut Entry,
+        user: String,
+        id: &str,
+        ruling: ApproverRuling<'_>,
+        message: Option<String>,
+    ) -> CommandStepResult {
+        for text in [ruling.reason(), message.as_deref()] {
+            within("reason", text.map_or(0, str::len), limits::REASON_BYTES)?;
+        }
+        let request = self.request(id);
+        let request = request.filter(|request| entry.t < request.until && !request.is_in_use());
+        let mut request = request.ok_or(CommandResult::NotFound)?.clone();
+        self.may_decide(&user, &request, ruling.approves())
+            .map_err(CommandResult::NotDecided)?;
+        let definition = text::hex_option(request.definition.as_ref());
+        let record = Approval {
+            grant: &text::grant(&request.grant),
+            request: id,
+            user: &user,
+            decision: if ruling.approves() {
+                "approve"
+            } else {
+                "refuse"
+            },
+            reason: ruling.reason(),
+            call_digest: &hex(&request.digest),
+            policy_digest: &hex(&request.policy.0),
+            tool_definition: definition.as_deref(),
+        };
+        let first = self.write(entry, Some(&request.call), &Record::Approval(record));
+        if !ruling.approves() {
+            request.status = ApprovalStatus::Refused;
+            if let Some(terms) = &mut request.terms {
+                terms.message = message;
+            }
+        } else {
+            request.approvers.push(user);
+            if request.approvers.len() >= usize::from(request.approver_count) {
+                request.status = ApprovalStatus::Approved;
+                request.leave_time_to_call(entry.t);
+            }
+        }
+        self.request_put(entry, request);
+        Ok(CommandResult::Recorded { first, count: 1 })
+    }
+
+    /// Checks that the user may decide on the request. An approver can still reject after
+    /// approving, because that can only stop a call.
+    fn may_decide(
+        &self,
+        user: &str,
+        request: &ApprovalRequest,
+        approves: bool,
+    ) -> Result<(), ApprovalFailure> {
+        let staff = self
+            .role_assignment_of(user)
+            .filter(|staff| self.now() < staff.expires);
+        let owner = self
+            .grant(&request.grant)
+            .and_then(|grant| grant.owner.as_ref());
+        let is_user = |name: &String| self.may_be_named(user, name);
+        Err(
+            if staff.is_none_or(|staff| !staff.role.may(Permission::Approve)) {
+                ApprovalFailure::NoRole
+            } else if !self.may_decide_for(user, &request.grant) {
+                ApprovalFailure::Limited
+            } else if request.status == ApprovalStatus::Void || !self.is_current(request) {
+                ApprovalFailure::Void
+            } else if owner.is_some_and(is_user) {
+                ApprovalFailure::Owner
+            } else if request.status == ApprovalStatus::Refused {
+                ApprovalFailure::Refused
+            } else if approves && request.approvers.iter().any(is_user) {
+                ApprovalFailure::Twice
+            } else {
+                return Ok(());
+            },
+        )
+    }
+
+    /// Whether the grant, policy, tool and terms that the request depends on are unchanged.
+    pub(crate) fn is_current(&self, request: &ApprovalRequest) -> bool {
+        self.grant(&request.grant).is_some_and(|grant| {
+            let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
+            let (state, accepted) = self.pin_for(grant.server, &request.tool, &grant.id);
+            grant.end().is_none_or(|end| self.now() < end)
+                && policy.map(|policy| policy.digest) == Some(request.policy)
+                && self.terms_hold(request, grant)
+                && !state.is_held()
+                && accepted.map(|accepted| accepted.hash) == request.definition
+        })
+    }
+
+    /// Voids the outdated requests of one grant or, for `None`, of all grants. Reverting the change
+    /// does not revive them.
+    pub(crate) fn void_outdated_requests(&mut self, entry: &mut Entry, of: Option<GrantId>) {
+        let is_outdated = |request: &&ApprovalRequest| {
+            request.status != ApprovalStatus::Void && !self.is_current(request)
+        };
+        let outdated = match of {
+            Some(grant) => self
+                .requests_of(grant)
+                .filter(is_outdated)
+                .cloned()
+                .collect(),
+            None => self.requests().filter(is_outdated).cloned().collect(),
+        };
+        self.void(entry, outdated);
+    }
+
+    /// Voids the requests that store arguments from a grant's day, and returns whether there were
+    /// any.
+    pub(crate) fn erase_requests(&mut self, entry: &mut Entry, grant: GrantId, day: u32) -> bool {
+        let of_day: Vec<_> = self
+            .requests_of(grant)
+            .filter(|request| request.has_arguments_of(day))
+            .cloned()
+            .collect();
+        let had_any = !of_day.is_empty();
+        self.void(entry, of_day);
+        had_any
+    }
+
+    pub(crate) fn void(&mut self, entry: &mut Entry, requests: Vec<ApprovalRequest>) {
+        for mut request in requests {
+            request.status = ApprovalStatus::Void;
+            self.request_put(entry, request);
+        }
+    }
+
+    pub(crate) fn reseal_request(&mut self, entry: &mut Entry, value: Resealed) -> Option<()> {
+        let mut request = self
+            .requests()
+            .find(|request| request.call.0 == value.credential.0)?
+            .clone();
+        *request
+            .parts
+            .get_mut(usize::try_from(value.version).ok()?)? = value.sealed;
+        self.request_put(entry, request);
+        Some(())
+    }
+
+    pub(crate) fn forget_requests(&mut self, entry: &mut Entry) {
+        let oldest = self.tools.requests_by_end.iter().take(limits::FORGET_ROWS);
+        let over: Vec<_> = oldest
+            .take_while(|(until, _)| *until <= entry.t)
+            .cloned()
+            .collect();
+        for (_, id) in over {
+            self.request_remove(entry, id);
+        }
+    }
+}

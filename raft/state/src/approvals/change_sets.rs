@@ -1,0 +1,257 @@
+//! Applies a change set as a whole or not at all.
+
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+
+use sha2::{Digest as _, Sha256};
+
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::describe;
+use crate::audit::entry::{BatchProposer, Entry};
+use crate::codec::{CodecError, decode, encode};
+use crate::command::{
+    ANNOTATIONS, Account, AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, OAuthCommand,
+    PartCommand, PlanOrigin, ProposedChange, STALE_CHANGES, ToolCommand, VaultCommand,
+};
+use crate::effects::{CommandResult, Rejection};
+use crate::users::names::may_be_same_user;
+use crate::{State, limits};
+
+/// A placeholder: no command of a change set uses its proposer.
+const NO_PROPOSER: BatchProposer = BatchProposer { node: 0, boot: 0 };
+
+impl ChangeSet {
+    /// A set of these commands, in this order.
+    #[must_use]
+    pub fn new(actor: String, title: String, plan: Option<PlanOrigin>, all: &[Command]) -> Self {
+        Self {
+            actor,
+            title,
+            plan,
+            commands: all.iter().map(encode).collect(),
+        }
+    }
+
+    /// The commands, decoded.
+    pub fn commands(&self) -> Result<Vec<Command>, CodecError> {
+        self.commands.iter().map(|bytes| decode(bytes)).collect()
+    }
+
+    /// Whether the set gives this user a grant, a credential or a role.
+    pub(crate) fn benefits(&self, user: &str) -> bool {
+        let is_theirs = |one: &Command| {
+            one.recipient()
+                .is_some_and(|name| may_be_same_user(name, user))
+        };
+        self.commands().is_ok_and(|all| all.iter().any(is_theirs))
+    }
+
+    /// Whether the set changes this user in another way, and selects them by name.
+    pub(crate) fn selects(&self, user: &str) -> bool {
+        let is_theirs = |one: &Command| {
+            one.selected_user()
+                .is_some_and(|name| may_be_same_user(name, user))
+        };
+        self.commands().is_ok_and(|all| all.iter().any(is_theirs))
+    }
+}
+
+impl State {
+    /// A digest of all that configuration files can describe. It does not change with calls,
+    /// sign-ins or new tokens.
+    #[must_use]
+    pub fn configuration_digest(&self) -> [u8; 32] {
+        let servers = self.servers().map(|server| {
+            let inventory = self.inventory(server.id);
+            encode(&("server", server.id, server.revision, inventory.decisions))
+        });
+        let policies = self.policies();
+        let policies = policies.map(|one| encode(&("policy", &one.name, one.digest)));
+        let grants = self.grants_after("").filter(|one| !one.is_of_sign_ins());
+        let grants = grants.map(|one| {
+            let expires = one.expires.map(|time| time.0);
+            encode(&("grant", one.id, &one.owner, &one.policy, expires))
+        });
+        let roles = self.staff().filter(|one| !self.is_sso_role(&one.user));
+        let roles = roles.map(|one| {
+            let servers = self.role_servers(&one.user);
+            encode(&("role", &one.user, one.role, one.expires.0, servers))
+        });
+        let rules = self.sign_in_rules().map(|rules| rules.revision);
+        let settings = encode(&(rules, self.two_person(), self.capture()));
+        let destinations = self.destinations();
+        let destinations = destinations.map(|one| encode(&("destination", one.revision)));
+        let retention = self.retention_us().map(|us| encode(&("retention", us)));
+        let all = servers.chain(policies).chain(grants).chain(roles);
+        let several = self
+            .grants_after("")
+            .filter(|one| one.has_token() && self.has_parts(&one.id));
+        let parts = several.flat_map(|grant| self.parts_of(grant));
+        let parts = parts.map(|(prefix, part)| encode(&("part", part.id, &*prefix)));
+        let bound = self
+            .grants_after("")
+            .filter_map(|one| Some((one.id, self.binding(&one.id)?)));
+        let bindings = bound.map(|binding| encode(&("binding", binding)));
+        let shadows = self.shadows().filter(|_| self.version() >= STALE_CHANGES);
+        let shadows = shadows.map(|one| encode(&("shadow", &one.name, one.digest)));
+        let all = all
+            .chain(shadows)
+            .chain(destinations)
+            .chain(retention)
+            .chain(parts)
+            .chain(bindings);
+        let hash = all
+            .chain([settings])
+            .fold(Sha256::new(), Sha256::chain_update);
+        hash.finalize().into()
+    }
+
+    /// The set's commands, if it is within its limits and fits the current configuration.
+    pub(crate) fn checked_commands(&self, set: &ChangeSet) -> Result<Vec<Command>, CommandResult> {
+        within("actor", set.actor.len(), limits::NAME_BYTES)?;
+        within("title", set.title.len(), limits::TITLE_BYTES)?;
+        within("changes", set.commands.len(), limits::SET_COMMANDS)?;
+        let bytes = set.commands.iter().map(Vec::len).sum();
+        within("bytes of changes", bytes, limits::SET_BYTES)?;
+        if let Some(plan) = &set.plan {
+            within("source", plan.source.len(), limits::REASON_BYTES)?;
+            if plan.basis != self.configuration_digest() {
+                return Err(CommandResult::Stale);
+            }
+        }
+        // A command that an older member cannot decode has the same result on every member.
+        let fits = |one: &Command| one.version() <= self.version() && one.fits_in_a_set();
+        let commands = set.commands().ok().filter(|all| all.iter().all(fits));
+        commands.ok_or(CommandResult::Rejected(Rejection::ChangeSet))
+    }
+
+    /// `waited_us` is the time since the set was proposed.
+    pub(crate) fn apply_set(
+        &mut self,
+        entry: &mut Entry,
+        set: &ChangeSet,
+        waited_us: u64,
+    ) -> CommandStepResult {
+        let commands = self.checked_commands(set)?;
+        let objects = commands
+            .iter()
+            .filter_map(Command::managed_object)
+            .collect();
+        // A single command changes nothing unless it succeeds.
+        let saved = (commands.len() > 1).then(|| (self.clone(), entry.clone()));
+        for mut command in commands {
+            postpone(&mut command, waited_us);
+            if let Err(failure) = self.apply_step(entry, command) {
+                if let Some(saved) = saved {
+                    (*self, *entry) = saved;
+                }
+                return Err(failure);
+            }
+        }
+        if let Some(plan) = &set.plan {
+            if self.version() >= ANNOTATIONS {
+                self.note_managed(entry, objects, &plan.source);
+            }
+            let changes = describe::single("changes", set.commands.len().to_string());
+            let (action, fields) = ((&*set.actor, "apply"), (Vec::new(), changes));
+            self.described_record(entry, action, ("configuration", &plan.source), &fields);
+        }
+        self.void_outdated_requests(entry, None);
+        Ok(DONE)
+    }
+
+    fn apply_step(&mut self, entry: &mut Entry, command: Command) -> CommandStepResult {
+        if let Command::Console(inner) = &command
+            && let ConsoleCommand::Propose(_, change, _) = &**inner
+        {
+            self.check_enough_approvers(change)?;
+            return self.make_change(entry, change.clone(), 0);
+        }
+        applied(self.command(entry, NO_PROPOSER, command))
+    }
+}
+
+impl Command {
+    fn recipient(&self) -> Option<&str> {
+        if let Self::GrantPut(put) = self {
+            put.owner.as_deref()
+        } else if let Self::Parts(inner) = self
+            && let PartCommand::Add { owner, .. } = &**inner
+        {
+            owner.as_deref()
+        } else if let Self::Vault(VaultCommand::CredentialPut(put)) = self {
+            put.owner.as_deref()
+        } else if let Self::Tools(inner) = self
+            && let ToolCommand::RolePut { staff, .. } = &**inner
+        {
+            Some(&staff.user)
+        } else if let Self::Admin(inner) = self
+            && let AdminCommand::RoleAssign { role, .. } = &**inner
+        {
+            Some(&role.staff.user)
+        } else {
+            None
+        }
+    }
+
+    fn selected_user(&self) -> Option<&str> {
+        if let Self::Tools(inner) = self
+            && let ToolCommand::RoleRemove { user, .. }
+            | ToolCommand::Review {
+                account: Account::Owner(user),
+                ..
+            } = &**inner
+        {
+            Some(user)
+        } else if let Self::Admin(inner) = self
+            && let AdminCommand::UserRename { from, .. } = &**inner
+        {
+            Some(from)
+        } else if let Self::OAuth(inner) = self
+            && let OAuthCommand::OwnerAllow { owner, .. } = &**inner
+        {
+            Some(owner)
+        } else if let Self::Vault(
+            VaultCommand::OwnerRemove { owner, .. }
+            | VaultCommand::CredentialRemove {
+                owner: Some(owner), ..
+            },
+        ) = self
+        {
+            Some(owner)
+        } else {
+            None
+        }
+    }
+
+    /// Whether this command is an administrator's change that neither contains nor approves other
+    /// changes.
+    fn fits_in_a_set(&self) -> bool {
+        if let Self::Console(inner) = self
+            && let ConsoleCommand::Propose(_, change, _) = &**inner
+        {
+            return matches!(
+                change,
+                ProposedChange::Policy(_) | ProposedChange::Setting(..)
+            );
+        }
+        !self.is_routine()
+    }
+}
+
+/// Extends short expiry times by `by_us`, so that they count from when a change is applied and not
+/// from when it was proposed.
+fn postpone(command: &mut Command, by_us: u64) {
+    let end: &mut Micros = if let Command::GrantRotate(rotate) = command {
+        &mut rotate.overlap_until
+    } else if let Command::JoinTokenPut(put) = command {
+        &mut put.expires
+    } else if let Command::Console(inner) = command
+        && let ConsoleCommand::TicketPut(ticket) = &mut **inner
+    {
+        &mut ticket.until
+    } else {
+        return;
+    };
+    end.0 = end.0.saturating_add(by_us);
+}

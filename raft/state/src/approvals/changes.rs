@@ -1,0 +1,464 @@
+//! Changes pending two-person approval. Their audit actions must not begin with `policy_`, which
+//! verifiers interpret as a new revision.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use sha2::{Digest as _, Sha256};
+
+use crate::apply_helpers::{ApproverRuling, CommandStepResult, DONE, applied, within};
+use crate::audit::describe;
+use crate::audit::entry::Entry;
+use crate::codec::encode;
+use crate::command::{
+    ChangeKind, ChangeSet, Micros, Permission, PolicyPut, ProposedChange, RoleAssignment,
+    STALE_CHANGES, TwoPersonMode,
+};
+use crate::dispatch::console::ConsoleTables;
+use crate::effects::{ApprovalFailure, Bound, CommandResult};
+use crate::grants::lifecycle::AdminChange;
+use crate::policies::active;
+use crate::rows::Row;
+use crate::rows::console::{BreakGlassUse, ChangeRequest, ConsoleRow};
+use crate::rows::tools::ApprovalStatus;
+use crate::users::names::may_be_same_user;
+use crate::{State, limits};
+
+impl ConsoleTables {
+    pub(crate) fn insert_change(&mut self, request: ChangeRequest) -> ConsoleRow {
+        let row = ConsoleRow::Change(request.id.clone());
+        self.changes.insert(request.id.clone(), request);
+        row
+    }
+}
+
+impl State {
+    /// Which changes need two-person approval.
+    #[must_use]
+    pub fn two_person(&self) -> TwoPersonMode {
+        self.console
+            .control
+            .as_ref()
+            .map_or(TwoPersonMode::Never, |control| control.setting)
+    }
+
+    /// The most recent use of break-glass.
+    #[must_use]
+    pub fn last_break_glass(&self) -> Option<&BreakGlassUse> {
+        self.console.control.as_ref()?.broken.as_ref()
+    }
+
+    /// All stored requests for two-person approval, including decided ones.
+    pub fn change_requests(&self) -> impl Iterator<Item = &ChangeRequest> {
+        self.console.changes.values()
+    }
+
+    /// The users who may approve changes. An approver who is limited to some servers may not.
+    pub fn approvers(&self) -> impl Iterator<Item = &RoleAssignment> {
+        self.staff().filter(|staff| {
+            staff.role.may(Permission::Approve)
+                && self.now() < staff.expires
+                && self.role_servers(&staff.user).is_empty()
+        })
+    }
+
+    fn is_approver(&self, user: &str) -> bool {
+        let mut all = self.approvers();
+        all.any(|staff| may_be_same_user(&staff.user, user))
+    }
+
+    /// Whether a change of this kind to this policy would need approval.
+    #[must_use]
+    pub fn needs_two_person_approval(&self, policy: &str, kind: ChangeKind) -> bool {
+        match (kind, self.two_person()) {
+            (ChangeKind::Proposal, _)
+            | (_, TwoPersonMode::Always | TwoPersonMode::Everything)
+            | (ChangeKind::Change, TwoPersonMode::Loosens) => true,
+            (_, TwoPersonMode::Never) => false,
+            (ChangeKind::Tightening(than), TwoPersonMode::Loosens) => self
+                .policy(policy)
+                .is_none_or(|policy| policy.digest != than),
+        }
+    }
+
+    pub(crate) fn is_active(&self, put: &PolicyPut) -> bool {
+        self.policy(&put.name)
+            .is_some_and(|policy| policy.digest == put.digest)
+    }
+
+    /// Rejects removing one of the last two approvers while two-person approval is enabled.
+    pub(crate) fn check_approver_removable(&self, user: &str) -> Result<(), CommandResult> {
+        let is_needed = self.two_person() != TwoPersonMode::Never
+            && self.approvers().count() <= 2
+            && self.is_approver(user);
+        if is_needed {
+            Err(CommandResult::NotDecided(ApprovalFailure::TooFew))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Rejects a stricter setting if there are fewer than two approvers.
+    pub(crate) fn check_enough_approvers(
+        &self,
+        change: &ProposedChange,
+    ) -> Result<(), CommandResult> {
+        if matches!(change, ProposedChange::Setting(_, setting) if *setting > self.two_person())
+            && self.approvers().count() < 2
+        {
+            return Err(CommandResult::NotDecided(ApprovalFailure::TooFew));
+        }
+        Ok(())
+    }
+
+    /// Returns `Put` if the change was applied, and `Recorded` if it is pending approval.
+    pub(crate) fn propose(
+        &mut self,
+        entry: &mut Entry,
+        id: String,
+        change: ProposedChange,
+        kind: ChangeKind,
+    ) -> CommandStepResult {
+        match &change {
+            ProposedChange::Policy(put) => active::check(put)?,
+            ProposedChange::Setting(..) => self.check_enough_approvers(&change)?,
+            ProposedChange::Set(set) => drop(self.checked_commands(set)?),
+            ProposedChange::Action(actor, action) => {
+                within("actor", actor.len(), limits::NAME_BYTES)?;
+                within("action", action.len(), limits::TITLE_BYTES)?;
+            }
+        }
+        if !self.change_waits(&change, kind) || self.use_approval(entry, &change) {
+            return self.make_change(entry, change, 0);
+        }
+        within("id", id.len(), limits::NAME_BYTES)?;
+        let first = self.next_index(entry);
+        match self.console.changes.get(&id) {
+            Some(same) if same.status == ApprovalStatus::Waiting && same.change == change => {
+                return Ok(self.recorded_since(entry, first));
+            }
+            Some(_) => return Err(CommandResult::Conflict { revision: 0 }),
+            None => {
+                self.void_earlier_plans(entry, &change);
+                self.make_room_for_change(entry)?;
+            }
+        }
+        let request = ChangeRequest {
+            id,
+            change,
+            asked: entry.t,
+            until: Micros(entry.t.0.saturating_add(limits::WEEK_US)),
+            status: ApprovalStatus::Waiting,
+            approver: None,
+        };
+        let author = request.change.actor();
+        self.change_record(entry, (author, "change_ask"), &request, None);
+        entry.touch(Row::Console(self.console.insert_change(request)));
+        Ok(self.recorded_since(entry, first))
+    }
+
+    /// Uses up the approval of an action, if it has one whose approvers still have their roles.
+    fn use_approval(&mut self, entry: &mut Entry, change: &ProposedChange) -> bool {
+        let approved = self.change_requests().find(|one| {
+            matches!(change, ProposedChange::Action(..))
+                && one.status == ApprovalStatus::Approved
+                && one.change == *change
+                && one.approvers().all(|user| self.is_approver(user))
+        });
+        let Some(id) = approved.map(|one| one.id.clone()) else {
+            return false;
+        };
+        self.admin_record(entry, change.actor(), "change_use", &id, &change.title());
+        self.console.changes.remove(&id);
+        entry.touch(Row::Console(ConsoleRow::Change(id)));
+        true
+    }
+
+    /// A pipeline that runs again replaces its pending plan, so that plans do not pile up.
+    fn void_earlier_plans(&mut self, entry: &mut Entry, change: &ProposedChange) {
+        let is_plan =
+            |one: &ProposedChange| matches!(one, ProposedChange::Set(set) if set.plan.is_some());
+        if is_plan(change) {
+            self.void_changes_where(entry, |one| {
+                is_plan(&one.change) && one.change.actor() == change.actor()
+            });
+        }
+    }
+
+    fn make_room_for_change(&mut self, entry: &mut Entry) -> Result<(), CommandResult> {
+        if self.console.changes.len() >= limits::CHANGES {
+            let decided = self
+                .change_requests()
+                .filter(|one| one.status != ApprovalStatus::Waiting);
+            let id = decided
+                .min_by_key(|one| one.asked)
+                .ok_or(CommandResult::Full(Bound::Changes))?
+                .id
+                .clone();
+            self.console.changes.remove(&id);
+            entry.touch(Row::Console(ConsoleRow::Change(id)));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn decide_change(
+        &mut self,
+        entry: &mut Entry,
+        user: &str,
+        id: &str,
+        ruling: ApproverRuling<'_>,
+    ) -> CommandStepResult {
+        within(
+            "reason",
+            ruling.reason().map_or(0, str::len),
+            limits::REASON_BYTES,
+        )?;
+        let request = self.console.changes.get(id);
+        let mut request = request.ok_or(CommandResult::NotFound)?.clone();
+        self.may_decide_change(user, &request, ruling)
+            .map_err(CommandResult::NotDecided)?;
+        let first = self.next_index(entry);
+        let action = if ruling.approves() {
+            self.approve_change(entry, user, &mut request)?
+        } else {
+            request.status = ApprovalStatus::Refused;
+            "change_refuse"
+        };
+        self.change_record(entry, (user, action), &request, Some(ruling));
+        request.drop_decided_commands();
+        entry.touch(Row::Console(self.console.insert_change(request)));
+        Ok(self.recorded_since(entry, first))
+    }
+
+    fn may_decide_change(
+        &self,
+        user: &str,
+        request: &ChangeRequest,
+        ruling: ApproverRuling<'_>,
+    ) -> Result<(), ApprovalFailure> {
+        let is_user = |name: &str| self.may_be_named(user, name);
+        if !self.is_approver(user) {
+            let is_limited = !self.role_servers(user).is_empty();
+            Err(if is_limited {
+                ApprovalFailure::Limited
+            } else {
+                ApprovalFailure::NoRole
+            })
+        } else if request.status != ApprovalStatus::Waiting {
+            Err(ApprovalFailure::Outdated)
+        } else if ruling.approves() && is_user(request.change.actor()) {
+            Err(ApprovalFailure::Author)
+        } else if ruling.approves() && request.approvers().any(is_user) {
+            Err(ApprovalFailure::Twice)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Counts the approval, and applies the change if no more are needed. Returns the record's
+    /// action.
+    fn approve_change(
+        &mut self,
+        entry: &mut Entry,
+        user: &str,
+        request: &mut ChangeRequest,
+    ) -> Result<&'static str, CommandResult> {
+        let earlier = request.approvers().filter(|one| self.is_approver(one));
+        let approvers: Vec<&str> = earlier.chain([user]).collect();
+        let is_last = approvers.len() >= self.approvals_needed(request.change.actor()).into();
+        request.approver = Some(approvers.join("\n"));
+        if !is_last {
+            return Ok("change_first_approval");
+        }
+        let waited_us = entry.t.0.saturating_sub(request.asked.0);
+        let made = self.make_change(entry, request.change.clone(), waited_us);
+        if matches!(request.change, ProposedChange::Set(_)) && made.as_ref().is_err_and(is_outdated)
+        {
+            self.void_changes_where(entry, |one| one.id == request.id);
+            return Err(CommandResult::NotDecided(ApprovalFailure::Outdated));
+        }
+        made?;
+        if matches!(request.change, ProposedChange::Action(..)) {
+            request.until = Micros(entry.t.0.saturating_add(limits::ACTION_US));
+        }
+        request.status = ApprovalStatus::Approved;
+        Ok("change_approve")
+    }
+
+    pub(crate) fn force(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        setting: TwoPersonMode,
+        reason: Option<String>,
+    ) -> CommandStepResult {
+        if let Some(reason) = reason {
+            within("reason", reason.len(), limits::REASON_BYTES)?;
+            self.admin_event(entry, actor, "break_glass", &reason);
+            self.console.control.get_or_insert_default().broken = Some(BreakGlassUse {
+                time: entry.t,
+                reason,
+            });
+            entry.touch(Row::Console(ConsoleRow::Control));
+        }
+        self.make_change(entry, ProposedChange::Setting(actor.into(), setting), 0)
+    }
+
+    /// `waited_us` is the time since the change was proposed.
+    pub(crate) fn make_change(
+        &mut self,
+        entry: &mut Entry,
+        change: ProposedChange,
+        waited_us: u64,
+    ) -> CommandStepResult {
+        match change {
+            ProposedChange::Set(set) => self.apply_set(entry, &set, waited_us),
+            ProposedChange::Action(..) => Ok(DONE),
+            ProposedChange::Policy(put) => applied(self.policy_put(entry, put)),
+            ProposedChange::Setting(actor, setting) => {
+                let changed = setting != self.two_person();
+                if changed {
+                    let old = self.two_person_fields();
+                    self.console.control.get_or_insert_default().setting = setting;
+                    entry.touch(Row::Console(ConsoleRow::Control));
+                    self.void_changes(entry, None);
+                    let (object, fields) =
+                        (("log", setting.name()), (old, self.two_person_fields()));
+                    self.described_record(entry, (&actor, "second_person"), object, &fields);
+                }
+                Ok(CommandResult::Put {
+                    revision: 0,
+                    changed,
+                })
+            }
+        }
+    }
+
+    fn change_record(
+        &mut self,
+        entry: &mut Entry,
+        (actor, action): (&str, &str),
+        request: &ChangeRequest,
+        ruling: Option<ApproverRuling<'_>>,
+    ) {
+        let after = match &request.change {
+            ProposedChange::Policy(put) => Some(put.digest.0),
+            ProposedChange::Set(set) => Some(Sha256::digest(encode(&set.commands)).into()),
+            ProposedChange::Setting(..) | ProposedChange::Action(..) => None,
+        };
+        let side = |status: &str| {
+            let mut fields = Vec::from([
+                ("status", String::from(status)),
+                ("author", request.change.actor().into()),
+                ("expires", describe::time(Some(request.until))),
+            ]);
+            fields.extend(describe::digest(after.as_ref()));
+            if let ProposedChange::Setting(_, setting) = &request.change {
+                fields.push(("mode", setting.name().into()));
+            }
+            fields
+        };
+        let (title, pending) = (request.change.title(), side("pending"));
+        let (name, fields) = match ruling {
+            None => (&*title, (Vec::new(), pending)),
+            Some(ApproverRuling::Reject(reason)) => (reason, (pending, side("rejected"))),
+            Some(ApproverRuling::Approve(reason)) => {
+                let is_done = request.status == ApprovalStatus::Approved;
+                let mut now = side(if is_done { "approved" } else { "pending" });
+                now.push(("reason", reason.unwrap_or_default().into()));
+                (&*title, (pending, now))
+            }
+        };
+        let change = AdminChange {
+            actor,
+            action,
+            target: &request.id,
+            name,
+            revision: 0,
+            before: None,
+            after,
+        };
+        self.described_change(entry, &fields, &change);
+    }
+
+    /// Voids the pending changes of this policy or, for `None`, of the two-person setting.
+    pub(crate) fn void_changes(&mut self, entry: &mut Entry, policy: Option<&str>) {
+        self.void_changes_where(entry, |one| match &one.change {
+            ProposedChange::Policy(put) => policy == Some(&put.name),
+            ProposedChange::Setting(..) => policy.is_none(),
+            ProposedChange::Set(_) | ProposedChange::Action(..) => false,
+        });
+    }
+
+    /// Voids the pending changes that this user has proposed or approved, and those that name the
+    /// user: they would apply to the name's next holder.
+    pub(crate) fn void_changes_of(&mut self, entry: &mut Entry, user: &str) {
+        // Members of an earlier version keep the changes that only select the user.
+        let is_strict = self.version() >= STALE_CHANGES;
+        let names_user = |set: &ChangeSet| set.benefits(user) || (is_strict && set.selects(user));
+        self.void_changes_where(entry, |one| {
+            let mut involved = one.approvers().chain([one.change.actor()]);
+            involved.any(|name| may_be_same_user(name, user))
+                || matches!(&one.change, ProposedChange::Set(set) if names_user(set))
+        });
+    }
+
+    /// Voids the pending changes, and the unused approvals of actions, whose author or approver has
+    /// this name.
+    pub(crate) fn void_changes_by(&mut self, entry: &mut Entry, name: &str) {
+        let is_involved = |one: &ChangeRequest| {
+            let mut involved = one.approvers().chain([one.change.actor()]);
+            involved.any(|user| may_be_same_user(user, name))
+        };
+        self.void_changes_where(entry, is_involved);
+        for request in self.console.changes.values_mut() {
+            let is_action = matches!(request.change, ProposedChange::Action(..));
+            if is_action && request.status == ApprovalStatus::Approved && is_involved(request) {
+                request.status = ApprovalStatus::Void;
+                entry.touch(Row::Console(ConsoleRow::Change(request.id.clone())));
+            }
+        }
+    }
+
+    fn void_changes_where(&mut self, entry: &mut Entry, ends: impl Fn(&ChangeRequest) -> bool) {
+        for request in self.console.changes.values_mut() {
+            if request.status == ApprovalStatus::Waiting && ends(request) {
+                request.status = ApprovalStatus::Void;
+                request.drop_decided_commands();
+                entry.touch(Row::Console(ConsoleRow::Change(request.id.clone())));
+            }
+        }
+    }
+
+    pub(crate) fn forget_changes(&mut self, entry: &mut Entry) {
+        let now = entry.t;
+        for (id, _) in self
+            .console
+            .changes
+            .extract_if(.., |_, request| request.until <= now)
+        {
+            entry.touch(Row::Console(ConsoleRow::Change(id)));
+        }
+    }
+}
+
+impl ChangeRequest {
+    /// Drops the commands of a decided change set, which may be large and may hold encrypted
+    /// credentials.
+    fn drop_decided_commands(&mut self) {
+        if self.status != ApprovalStatus::Waiting
+            && let ProposedChange::Set(set) = &mut self.change
+        {
+            set.commands = Vec::new();
+        }
+    }
+}
+
+/// Whether a change failed because its objects have changed. Other failures, such as a system
+/// limit, may clear on a retry.
+const fn is_outdated(failure: &CommandResult) -> bool {
+    !matches!(
+        failure,
+        CommandResult::Full(_) | CommandResult::NotDecided(_)
+    )
+}

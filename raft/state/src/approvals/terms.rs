@@ -1,0 +1,125 @@
+//! What an approval depends on besides its call, policy and tool: the server's definition, the
+//! credentials sent with the call, the grant's owner, and the approvers' roles.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use sha2::{Digest as _, Sha256};
+
+use crate::State;
+use crate::audit::entry::Entry;
+use crate::codec::encode;
+use crate::command::{
+    APPROVAL_TERMS, Command, OAuthCommand, Permission, ServerId, ToolCommand, Upstream,
+    VaultCommand,
+};
+use crate::rows::Grant;
+use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
+
+impl Command {
+    /// Whether this command can change the result of [`State::terms_hold`]. Admission checks the
+    /// terms anyway; this only lets affected requests become void at once, and stay void.
+    pub(crate) fn may_void_approvals(&self) -> bool {
+        if let Self::Tools(command) = self {
+            use ToolCommand::{RolePut, RoleRemove, ServerPut};
+            matches!(
+                **command,
+                ServerPut(..) | RolePut { .. } | RoleRemove { .. }
+            )
+        } else if let Self::Admin(_) = self {
+            true
+        } else if let Self::OAuth(command) = self {
+            matches!(**command, OAuthCommand::ConnectorRemove { .. })
+        } else {
+            use VaultCommand::{CredentialPut, CredentialRemove, OwnerRemove};
+            matches!(
+                self,
+                Self::ServerPut(_)
+                    | Self::Vault(CredentialPut(_) | CredentialRemove { .. } | OwnerRemove { .. })
+            )
+        }
+    }
+}
+
+impl State {
+    /// The terms of a new request under this grant.
+    pub(crate) fn new_terms(&self, grant: &Grant) -> Option<ApprovalTerms> {
+        (self.version() >= APPROVAL_TERMS).then(|| ApprovalTerms {
+            target: self.call_target(grant),
+            used_by: None,
+            message: None,
+        })
+    }
+
+    /// Whether the call would still run against the approved target, and all its approvers may
+    /// still approve.
+    pub(crate) fn terms_hold(&self, request: &ApprovalRequest, grant: &Grant) -> bool {
+        let may_approve = |name: &String| {
+            self.role_assignment_of(name).is_some_and(|staff| {
+                staff.role.may(Permission::Approve) && self.now() < staff.expires
+            }) && self.may_decide_for(name, &grant.id)
+        };
+        request.terms.as_ref().is_none_or(|terms| {
+            terms.target == self.call_target(grant)
+                && (request.status == ApprovalStatus::Refused
+                    || request.approvers.iter().all(may_approve))
+        })
+    }
+
+    /// Voids the approval requests for a server after an OAuth account was connected, for one user
+    /// or for all. It may be a different account, and the tokens cannot show that, because each
+    /// renewal changes them too.
+    pub(crate) fn void_requests_at(
+        &mut self,
+        entry: &mut Entry,
+        server: ServerId,
+        user: Option<&str>,
+    ) {
+        let is_affected = |grant: &Grant| {
+            grant.server == server
+                && user.is_none_or(|user| self.is_owned_by(grant.owner.as_deref(), user))
+        };
+        let affected = self.requests().filter(|request| {
+            request.terms.is_some() && self.grant(&request.grant).is_some_and(is_affected)
+        });
+        let affected = affected.cloned().collect();
+        self.void(entry, affected);
+    }
+
+    /// Binds the requests of earlier versions to their servers as they are now.
+    pub(crate) fn migrate_requests(&mut self, entry: &mut Entry) {
+        for mut request in self.requests().cloned().collect::<Vec<_>>() {
+            let grant = self.grant(&request.grant);
+            request.terms = grant.and_then(|grant| self.new_terms(grant));
+            self.request_put(entry, request);
+        }
+    }
+
+    fn call_target(&self, grant: &Grant) -> [u8; 32] {
+        let upstream = self.server(&grant.server).map(|server| &server.upstream);
+        let mut credentials = Vec::new();
+        for text in upstream.into_iter().flat_map(texts_with_references) {
+            for (scheme, owner) in [("stored:", None), ("own:", grant.owner.as_deref())] {
+                let named = text.split(scheme).skip(1).map(|rest| {
+                    let is_of_name = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
+                    rest.split(|c| !is_of_name(c)).next().unwrap_or_default()
+                });
+                let stored = named.map(|name| self.credential(owner, name));
+                credentials.extend(stored.map(|one| one.map(|one| (one.id, one.version))));
+            }
+        }
+        let (account, connector) = (self.account_of(grant), self.connector(&grant.server));
+        let target = (grant.server, upstream, credentials, connector, account);
+        Sha256::digest(encode(&target)).into()
+    }
+}
+
+fn texts_with_references(upstream: &Upstream) -> impl Iterator<Item = &str> {
+    let values = if let Upstream::Stdio { environment, .. } = upstream {
+        environment
+    } else {
+        upstream.headers()
+    };
+    let values = values.iter().map(|(_, value)| value.as_str());
+    values.chain(upstream.url())
+}

@@ -1,0 +1,282 @@
+//! Decides which commands need two-person approval.
+//!
+//! In the mode `everything`, a command needs approval unless this file exempts it, so a new command
+//! needs approval by default.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use crate::State;
+use crate::audit::text;
+use crate::command::{
+    AdminCommand, ChangeKind, Command, ConsoleCommand, CredentialPut, ExportCommand, GrantId,
+    OAuthCommand, PartCommand, ProposedChange, SenderCommand, TicketHolder, ToolCommand,
+    TwoPersonMode, USER_IDS, UserCommand, VaultCommand, generation_of, signing_start,
+};
+use crate::rows::Grant;
+
+/// The prefix of the actor name of a node's `admin.token` in the mode `everything`. Such an actor
+/// never counts as a user, even if a role has the same name.
+pub const TOKEN_ACTOR: &str = "admin.token ";
+
+/// The actor name for actions through a grant's link. A link does not identify its holder.
+#[must_use]
+pub fn link_actor(grant: &GrantId) -> String {
+    format!("link for {}", text::grant(grant))
+}
+
+/// The part of the SSO rules that two-person control depends on.
+#[derive(Deserialize)]
+struct RoleRuleList {
+    roles: Option<Vec<IgnoredAny>>,
+}
+
+impl State {
+    /// The actor name for actions with the `admin.token` that has this ID.
+    #[must_use]
+    pub fn token_actor(&self, id: &str) -> String {
+        let is_marked = self.two_person() == TwoPersonMode::Everything;
+        format!("{}{id}", if is_marked { TOKEN_ACTOR } else { "" })
+    }
+
+    /// Whether the SSO rules give roles. Rules that cannot be read count as giving them.
+    #[must_use]
+    pub fn has_role_rules(&self) -> bool {
+        self.sign_in_rules().is_some_and(|rules| {
+            // Members of an earlier release decide this way, and all members must agree.
+            if self.version() < USER_IDS {
+                return rules.text.contains(r#""roles":[{"#);
+            }
+            let parsed = serde_json::from_str::<RoleRuleList>(&rules.text);
+            !parsed.is_ok_and(|it| it.roles.is_none_or(|roles| roles.is_empty()))
+        })
+    }
+
+    /// Whether this command must be approved before it is applied.
+    #[must_use]
+    pub fn needs_approval(&self, command: &Command) -> bool {
+        if let Command::Console(inner) = command
+            && let ConsoleCommand::Propose(_, change, kind) = &**inner
+        {
+            return self.change_waits(change, *kind);
+        }
+        if let Command::PolicyPut(put) = command {
+            return self.two_person() != TwoPersonMode::Never && !self.is_active(put);
+        }
+        self.two_person() == TwoPersonMode::Everything
+            && !command.is_routine()
+            && !self.only_restricts(command)
+            && !self.is_self_service(command)
+    }
+
+    /// Whether a command of a batch must be rejected because it lacks a required approval.
+    pub(crate) fn lacks_approval(&self, command: &Command) -> bool {
+        let is_proposal = matches!(command, Command::Console(inner)
+            if matches!(**inner, ConsoleCommand::Propose(..)));
+        self.two_person() != TwoPersonMode::Never && !is_proposal && self.needs_approval(command)
+    }
+
+    pub(crate) fn change_waits(&self, change: &ProposedChange, kind: ChangeKind) -> bool {
+        match change {
+            ProposedChange::Policy(put) => {
+                let revision = self.policy(&put.name).map_or(0, |policy| policy.revision);
+                let is_conflict = put.expected.is_some_and(|expected| expected != revision);
+                !self.is_active(put)
+                    && !is_conflict
+                    && self.needs_two_person_approval(&put.name, kind)
+            }
+            ProposedChange::Setting(_, setting) => *setting < self.two_person(),
+            ProposedChange::Set(set) => set.commands().map_or(true, |commands| {
+                commands.iter().any(|one| self.needs_approval(one))
+            }),
+            ProposedChange::Action(..) => self.two_person() == TwoPersonMode::Everything,
+        }
+    }
+
+    /// How many approvers a change by this author needs. In the mode `everything`, a node's
+    /// `admin.token` and an author without a role do not count towards the two users.
+    #[must_use]
+    pub fn approvals_needed(&self, author: &str) -> u8 {
+        let is_user = self.role_assignment_of(author).is_some() && !author.starts_with(TOKEN_ACTOR);
+        if is_user || self.two_person() != TwoPersonMode::Everything {
+            1
+        } else {
+            2
+        }
+    }
+
+    /// The short list of changes that can only take access away.
+    fn only_restricts(&self, command: &Command) -> bool {
+        use VaultCommand::{CredentialRemove, OwnerRemove};
+        if let Command::Tools(inner) = command {
+            // Without an assigned role, a user gets the one that the SSO rules give.
+            matches!(&**inner, ToolCommand::RoleRemove { user, .. }
+                if !self.has_role_rules() || self.is_sso_role(user))
+        } else if let Command::OAuth(inner) = command {
+            matches!(**inner, OAuthCommand::ConnectorRemove { .. })
+        } else if let Command::Parts(inner) = command {
+            matches!(**inner, PartCommand::Remove { .. })
+        } else if let Command::Vault(CredentialRemove { name, owner, .. }) = command {
+            // Without its credential, an export or a webhook would stop.
+            owner.is_some() || !self.is_destination_credential(name)
+        } else {
+            matches!(
+                command,
+                Command::GrantRevoke { .. }
+                    | Command::PolicyRemove { .. }
+                    | Command::ServerRemove { .. }
+                    | Command::Vault(OwnerRemove { .. })
+            )
+        }
+    }
+
+    /// Whether the command only replaces a secret that belongs to its actor.
+    fn is_self_service(&self, command: &Command) -> bool {
+        if let Command::GrantRotate(rotate) = command {
+            let grant = self.grant(&rotate.grant);
+            grant.is_some_and(|grant| self.holds(&rotate.actor, grant))
+        } else if let Command::Vault(VaultCommand::CredentialPut(put)) = command {
+            self.is_own_credential(put)
+        } else if let Command::Tools(inner) = command
+            && let ToolCommand::RolePut { actor, staff, .. } = &**inner
+        {
+            self.role_assignment_of(actor).is_some_and(|old| {
+                (&old.user, old.role) == (&staff.user, staff.role) && staff.expires <= old.expires
+            })
+        } else {
+            false
+        }
+    }
+
+    fn holds(&self, actor: &str, grant: &Grant) -> bool {
+        self.is_owned_by(grant.owner.as_deref(), actor) || actor == link_actor(&grant.id)
+    }
+
+    fn is_own_credential(&self, put: &CredentialPut) -> bool {
+        put.owner.as_deref().is_some_and(|owner| {
+            let mut grants = self.grants_after("");
+            self.is_same_user(owner, &put.actor)
+                || grants.any(|grant| {
+                    self.is_owned_by(grant.owner.as_deref(), owner) && self.holds(&put.actor, grant)
+                })
+        })
+    }
+}
+
+impl Command {
+    /// Whether this is a routine command and not an administrator's change: a call, a sign-in, a
+    /// decision on a request, or a node's own work.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a new command must wait")]
+    pub(crate) fn is_routine(&self) -> bool {
+        match self {
+            Self::Intent(_)
+            | Self::IntentClear { .. }
+            | Self::IntentFrom(_)
+            | Self::IntentSignedIn(..)
+            | Self::IntentControlled(..)
+            | Self::IntentWith(..)
+            | Self::Outcome(_)
+            | Self::OutcomeCause { .. }
+            | Self::OutcomeAsks { .. }
+            | Self::OutcomeSent { .. }
+            | Self::OutcomeInspected { .. }
+            | Self::OutcomeWith(..)
+            | Self::List(_)
+            | Self::Refused(_)
+            | Self::HandlesPut { .. }
+            | Self::DayKeyPut { .. }
+            | Self::SealedKeysPut { .. }
+            | Self::ManifestPut { .. }
+            | Self::Access { .. }
+            | Self::Census
+            | Self::CensusOf { .. }
+            | Self::Baseline
+            | Self::Settle { .. }
+            | Self::Seal
+            | Self::Genesis(_)
+            | Self::NodeStart { .. }
+            | Self::NodeStop { .. }
+            | Self::Version { .. }
+            // Creating the join token needed approval.
+            | Self::Join(_)
+            // These two come only from a node's own machine.
+            | Self::ClockAccept { .. }
+            | Self::Recover { .. } => true,
+            Self::Vault(inner) => is_routine_in_vault(inner),
+            Self::OAuth(inner) => is_routine_in_oauth(inner),
+            Self::Tools(inner) => is_routine_in_tools(inner),
+            Self::Console(inner) => is_routine_in_console(inner),
+            Self::Admin(inner) => matches!(
+                **inner,
+                AdminCommand::SsoRole { .. } | AdminCommand::Approve { .. }
+            ),
+            Self::Parts(inner) => matches!(**inner, PartCommand::SsoServers { .. }),
+            Self::Sender(inner) => matches!(
+                **inner,
+                SenderCommand::Redeem { .. } | SenderCommand::UseProof(_)
+            ),
+            Self::User(inner) => matches!(
+                **inner,
+                UserCommand::Import { .. } | UserCommand::ImportDone
+            ),
+            Self::Export(inner) => matches!(
+                **inner,
+                ExportCommand::Delivered { .. } | ExportCommand::PruneExpired { .. }
+            ),
+            _ => false,
+        }
+    }
+}
+
+/// Key rotation is exempt here: it begins on the nodes before its command exists, so it is approved
+/// as an action instead.
+fn is_routine_in_vault(command: &VaultCommand) -> bool {
+    use VaultCommand::{CredentialPut, Forget, KeyPut, Reseal};
+    if let CredentialPut(put) = command {
+        let is_own = generation_of(&put.name).is_some() || signing_start(&put.name).is_some();
+        return put.owner.is_none() && is_own;
+    }
+    matches!(command, KeyPut(_) | Reseal { .. } | Forget)
+}
+
+const fn is_routine_in_oauth(command: &OAuthCommand) -> bool {
+    matches!(
+        command,
+        OAuthCommand::SsoUserPut(_)
+            | OAuthCommand::CodePut(_)
+            | OAuthCommand::Redeem { .. }
+            | OAuthCommand::Refresh { .. }
+            | OAuthCommand::End { .. }
+            | OAuthCommand::Connect { .. }
+            | OAuthCommand::Lease(_)
+            | OAuthCommand::Renewed { .. }
+            | OAuthCommand::RenewalFailed { .. }
+            | OAuthCommand::SignedOut(_)
+    )
+}
+
+const fn is_routine_in_tools(command: &ToolCommand) -> bool {
+    matches!(
+        command,
+        ToolCommand::Listed(_)
+            | ToolCommand::ListedTo(..)
+            | ToolCommand::TaskPut(..)
+            | ToolCommand::Seen { .. }
+            | ToolCommand::Decide { .. }
+            | ToolCommand::Reject { .. }
+    )
+}
+
+/// Break-glass is the one exception to two-person control, and is always recorded with its reason.
+const fn is_routine_in_console(command: &ConsoleCommand) -> bool {
+    match command {
+        ConsoleCommand::Decide { .. } | ConsoleCommand::TicketUse(..) => true,
+        ConsoleCommand::Force { reason, .. } => reason.is_some(),
+        ConsoleCommand::TicketPut(ticket) => matches!(ticket.holder, TicketHolder::User(_)),
+        ConsoleCommand::Propose(..) => false,
+    }
+}

@@ -1,0 +1,259 @@
+//! Describes objects in audit records as short, readable fields, and records the full texts of
+//! policies, tool definitions and SSO rules. Nothing here writes a secret.
+
+pub(crate) mod redact;
+
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+
+use sha2::{Digest as _, Sha256};
+
+use tollbook_audit::record::TextRecord;
+use tollbook_audit::{Record, hex, text_chunks};
+
+use super::entry::Entry;
+use super::text;
+use crate::command::{
+    GrantId, JoinTokenId, Micros, OnChange, PAYLOADS, ServerId, Transport, Upstream,
+};
+use crate::rows::VaultRow;
+use crate::{State, windows};
+
+/// An object's fields by name. An object that does not exist has none, and an empty value means
+/// that the field is not set.
+pub(crate) type DescribedFields = Vec<(&'static str, String)>;
+
+/// An object before and after a change.
+pub(crate) type BeforeAndAfter = (DescribedFields, DescribedFields);
+
+/// Name, old value and new value of each field that is set on either side.
+pub(crate) fn compare((before, after): &BeforeAndAfter) -> Vec<(&str, &str, &str)> {
+    let only_before = before
+        .iter()
+        .filter(|(name, _)| value(after, name).is_none());
+    let names = after.iter().chain(only_before).map(|(name, _)| *name);
+    let side = |fields, name| value(fields, name).unwrap_or_default();
+    names
+        .map(|name| (name, side(before, name), side(after, name)))
+        .filter(|(_, old, new)| !old.is_empty() || !new.is_empty())
+        .collect()
+}
+
+fn value<'f>(fields: &'f DescribedFields, name: &str) -> Option<&'f str> {
+    let found = fields.iter().find(|(known, _)| *known == name);
+    found.map(|(_, value)| value.as_str())
+}
+
+/// The fields of an object that has only one.
+pub(crate) fn single(name: &'static str, value: impl Into<String>) -> DescribedFields {
+    Vec::from([(name, value.into())])
+}
+
+pub(crate) fn pinning(mode: OnChange) -> DescribedFields {
+    single("mode", mode.name())
+}
+
+/// The fields of an object whose text is recorded under its digest.
+pub(crate) fn digest(digest: Option<&[u8; 32]>) -> DescribedFields {
+    single("digest", text::hex_option(digest).unwrap_or_default())
+}
+
+/// A stored credential, which does not exist at version 0.
+pub(crate) fn credential(user: Option<&str>, version: u64) -> DescribedFields {
+    if version == 0 {
+        return DescribedFields::new();
+    }
+    Vec::from([
+        ("user", user.unwrap_or_default().into()),
+        ("version", version.to_string()),
+    ])
+}
+
+pub(crate) fn vault(vault: Option<&VaultRow>) -> DescribedFields {
+    vault.map_or_else(DescribedFields::new, |vault| {
+        let shown = if vault.shown { "shown" } else { "not_shown" };
+        Vec::from([
+            ("data_key", vault.newest().unwrap_or(0).to_string()),
+            ("recovery_key", shown.into()),
+        ])
+    })
+}
+
+pub(crate) fn time(time: Option<Micros>) -> String {
+    time.map(windows::rfc_3339).unwrap_or_default()
+}
+
+fn references(pairs: &[(String, String)]) -> String {
+    let each = pairs.iter();
+    let each = each.map(|(name, value)| format!("{name}={}", redact::references(value)));
+    each.collect::<Vec<_>>().join(", ")
+}
+
+impl State {
+    /// Whether all nodes write descriptions and texts.
+    pub(crate) fn describes_changes(&self) -> bool {
+        self.version() >= PAYLOADS
+    }
+
+    pub(crate) fn grant_fields(&self, id: &GrantId) -> DescribedFields {
+        let Some(grant) = self.grant(id) else {
+            return DescribedFields::new();
+        };
+        let server_name = self.server(&grant.server).map(|server| server.name.clone());
+        let server = (grant.server != ServerId::ALL).then(|| text::server(&grant.server));
+        let parent = self.parent_of(id).filter(|_| grant.is_part());
+        let parent = parent.map(|parent| text::grant(&parent.id));
+        let status = grant.revoked_at.map_or("active", |_| "revoked");
+        let mut fields = Vec::from([
+            ("name", grant.label.clone()),
+            ("owner", grant.owner.clone().unwrap_or_default()),
+            ("server", server.unwrap_or_default()),
+            ("server_name", server_name.unwrap_or_default()),
+            ("policy", grant.policy.clone().unwrap_or_default()),
+            ("not_before", time(grant.not_before)),
+            ("expires", time(grant.expires)),
+            ("old_token_until", time(grant.former.map(|old| old.until))),
+            ("status", status.into()),
+            ("parent", parent.unwrap_or_default()),
+        ]);
+        fields.extend(self.binding_fields(id));
+        let user = self.grant_history(id).and_then(|history| history.user);
+        fields.extend(user.map(|user| ("owner_id", user.to_string())));
+        fields
+    }
+
+    pub(crate) fn server_fields(&self, id: &ServerId) -> DescribedFields {
+        let Some(server) = self.server(id) else {
+            return DescribedFields::new();
+        };
+        let upstream = &server.upstream;
+        let mut fields = single("name", server.name.clone());
+        if let Upstream::Stdio {
+            command,
+            environment,
+            writes,
+        } = upstream
+        {
+            fields.extend([
+                ("transport", "stdio".into()),
+                ("command", redact::command(command)),
+                ("environment", references(environment)),
+                ("writes", writes.join(", ")),
+            ]);
+            return fields;
+        }
+        let transport = match upstream.transport() {
+            Transport::Streamable => "http",
+            Transport::Events => "sse",
+        };
+        let ca = upstream.ca().map(|pem| hex(&Sha256::digest(pem)));
+        fields.extend([
+            ("transport", transport.into()),
+            ("url", redact::url(upstream.url().unwrap_or_default())),
+            ("headers", references(upstream.headers())),
+            ("passed_headers", upstream.passed().join(", ")),
+            ("networks", upstream.networks().join(", ")),
+            ("ca_sha256", ca.unwrap_or_default()),
+            (
+                "sign_requests",
+                if upstream.signs_requests() {
+                    "true"
+                } else {
+                    ""
+                }
+                .into(),
+            ),
+            (
+                "client_certificate",
+                upstream.client_certificate().unwrap_or_default().into(),
+            ),
+        ]);
+        fields
+    }
+
+    pub(crate) fn role_fields(&self, user: &str) -> DescribedFields {
+        let Some(staff) = self.role_assignment_of(user) else {
+            return DescribedFields::new();
+        };
+        let source = if self.is_sso_role(user) { "sso" } else { "" };
+        Vec::from([
+            ("role", staff.role.name().into()),
+            ("expires", time(Some(staff.expires))),
+            ("servers", self.role_servers(user).join(", ")),
+            ("source", source.into()),
+            self.user_id_field(user),
+        ])
+    }
+
+    pub(crate) fn policy_fields(&self, name: &str) -> DescribedFields {
+        digest(self.policy(name).map(|policy| &policy.digest.0))
+    }
+
+    pub(crate) fn connector_fields(&self, server: &ServerId) -> DescribedFields {
+        self.connector(server)
+            .map_or_else(DescribedFields::new, |connector| {
+                let accounts = if connector.each_owner {
+                    "per_user"
+                } else {
+                    "shared"
+                };
+                Vec::from([
+                    ("url", redact::url(&connector.url)),
+                    ("accounts", accounts.into()),
+                    ("settings", redact::oauth_settings(&connector.settings)),
+                ])
+            })
+    }
+
+    pub(crate) fn join_token_fields(&self, id: &JoinTokenId) -> DescribedFields {
+        let Some(token) = self.join_tokens.get(id) else {
+            return DescribedFields::new();
+        };
+        let mut fields = single("expires", time(Some(token.expires)));
+        if let Some(joined) = &token.joined {
+            fields.extend([
+                ("node", joined.node.to_string()),
+                ("node_name", joined.name.clone()),
+                ("verifier_key", joined.verifier_key.clone()),
+                ("refusals", token.refusals.to_string()),
+            ]);
+        }
+        fields
+    }
+
+    pub(crate) fn two_person_fields(&self) -> DescribedFields {
+        single("mode", self.two_person().name())
+    }
+
+    pub(crate) fn capture_fields(&self) -> DescribedFields {
+        let setting = self.capture();
+        Vec::from([
+            ("level", setting.level.name().into()),
+            ("limit_bytes", setting.limit_bytes.to_string()),
+            (
+                "retention_seconds",
+                (setting.retention_us / 1_000_000).to_string(),
+            ),
+        ])
+    }
+
+    /// Records a whole text under its digest, in as many consecutive records as it needs.
+    pub(crate) fn record_text(&self, entry: &mut Entry, of: &str, digest: &[u8; 32], text: &str) {
+        if !self.describes_changes() {
+            return;
+        }
+        let (digest, chunks) = (&hex(digest), text_chunks(text));
+        let parts = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
+        for (part, chunk) in (1..=parts).zip(chunks) {
+            let record = TextRecord {
+                of,
+                digest,
+                part,
+                parts,
+                chunk,
+            };
+            self.write(entry, None, &Record::Text(record));
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Destinations for audit events, notifications and checkpoints, and their delivery positions.
+
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use tollbook_audit::hex;
+
+use super::describe::{DescribedFields, redact};
+use super::entry::Entry;
+use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::command::{DeliveryPosition, DestinationSettings, ExportCommand};
+use crate::effects::{Bound, CommandResult};
+use crate::rows::Row;
+use crate::{GATEWAY_ACTOR, State, limits};
+
+/// The result of a command that had nothing to change.
+pub(crate) const UNCHANGED: CommandResult = CommandResult::Put {
+    revision: 0,
+    changed: false,
+};
+
+/// A destination as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Destination {
+    pub name: String,
+    /// The index of the audit record of the last change, so no two destinations ever share a
+    /// revision.
+    pub revision: u64,
+    pub settings: DestinationSettings,
+    pub position: DeliveryPosition,
+}
+
+impl Destination {
+    /// The URL without the parts that may be secret.
+    #[must_use]
+    pub fn shown_url(&self) -> Option<String> {
+        self.settings.url.as_deref().map(redact::url)
+    }
+}
+
+impl State {
+    /// All destinations, ordered by name.
+    pub fn destinations(&self) -> impl Iterator<Item = &Destination> {
+        self.destinations.values()
+    }
+
+    /// A destination by name.
+    #[must_use]
+    pub fn destination(&self, name: &str) -> Option<&Destination> {
+        self.destinations.get(name)
+    }
+
+    /// The export that needs the oldest record.
+    #[must_use]
+    pub fn slowest_export(&self) -> Option<&Destination> {
+        let exports = self.destinations();
+        let exports = exports.filter(|one| one.settings.kind.is_export());
+        exports.min_by_key(|one| one.position.oldest_needed)
+    }
+
+    /// Whether a destination uses the shared credential of this name.
+    pub(crate) fn is_destination_credential(&self, name: &str) -> bool {
+        let mut all = self.destinations();
+        all.any(|one| one.settings.credential.as_deref() == Some(name))
+    }
+
+    pub(crate) fn export_command(
+        &mut self,
+        entry: &mut Entry,
+        command: ExportCommand,
+    ) -> CommandResult {
+        let (Ok(result) | Err(result)) = match command {
+            ExportCommand::DestinationPut {
+                actor,
+                name,
+                settings,
+                skips_existing,
+            } => self.destination_put(entry, &actor, (name, settings), skips_existing),
+            ExportCommand::DestinationRemove { actor, name } => {
+                self.destination_remove(entry, &actor, &name)
+            }
+            ExportCommand::Delivered {
+                name,
+                revision,
+                position,
+            } => self.delivered(entry, name, revision, position),
+            ExportCommand::RetentionPut {
+                actor,
+                retention_us,
+            } => self.retention_put(entry, &actor, retention_us),
+            ExportCommand::HoldPut { actor, hold } => self.hold_put(entry, &actor, hold),
+            ExportCommand::HoldRemove { actor, name } => self.hold_remove(entry, &actor, &name),
+            ExportCommand::PruneExpired { pruned, since } => {
+                self.prune_expired(entry, GATEWAY_ACTOR, pruned, since)
+            }
+            ExportCommand::PruneUnexported {
+                actor,
+                pruned,
+                since,
+                reason,
+            } => self.prune_unexported(entry, &actor, (pruned, since), &reason),
+        };
+        result
+    }
+
+    /// Returns `Conflict` if the name belongs to a destination for another kind of data.
+    fn destination_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        (name, settings): (String, DestinationSettings),
+        skips_existing: bool,
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        within("name", name.len(), limits::NAME_BYTES)?;
+        let bytes = crate::codec::encode(&settings).len();
+        within("destination", bytes, limits::DESTINATION_BYTES)?;
+        let (revision, kind) = (self.next_index(entry), settings.kind);
+        let position = match self.destination(&name) {
+            Some(old) if old.settings == settings => return Ok(UNCHANGED),
+            Some(old)
+                if old.settings.kind.is_export() != kind.is_export()
+                    || old.settings.kind.is_webhook() != kind.is_webhook() =>
+            {
+                let revision = old.revision;
+                return Err(CommandResult::Conflict { revision });
+            }
+            Some(old) => old.position,
+            None if self.destinations.len() >= limits::DESTINATIONS => {
+                return Err(CommandResult::Full(Bound::Destinations));
+            }
+            None if !kind.is_export() => position_at(entry.t.0),
+            None if skips_existing => position_at(revision),
+            None => position_at(self.pruned().map_or(0, |pruned| pruned.before)),
+        };
+        let old = self.destination_fields(&name);
+        let destination = Destination {
+            name: name.clone(),
+            revision,
+            settings,
+            position,
+        };
+        self.destinations.insert(name.clone(), destination);
+        let fields = (old, self.destination_fields(&name));
+        self.described_record(entry, (actor, "destination_put"), (&name, &name), &fields);
+        entry.touch(Row::Destination(name));
+        Ok(DONE)
+    }
+
+    fn destination_remove(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        name: &str,
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        let fields = (self.destination_fields(name), Vec::new());
+        let removed = self.destinations.remove(name);
+        removed.ok_or(CommandResult::NotFound)?;
+        entry.touch(Row::Destination(name.into()));
+        self.described_record(entry, (actor, "destination_remove"), (name, name), &fields);
+        Ok(DONE)
+    }
+
+    fn delivered(
+        &mut self,
+        entry: &mut Entry,
+        name: String,
+        revision: u64,
+        position: DeliveryPosition,
+    ) -> CommandStepResult {
+        let size = self.next_index(entry);
+        let found = self.destinations.get_mut(&name);
+        let found = found.filter(|one| one.revision == revision);
+        let destination = found.ok_or(CommandResult::NotFound)?;
+        let is_export = destination.settings.kind.is_export();
+        let end = if is_export { size } else { entry.t.0 };
+        if position.next > end || position.oldest_needed > position.next {
+            return Err(CommandResult::Stale);
+        }
+        if position.next <= destination.position.next {
+            return Ok(UNCHANGED);
+        }
+        destination.position = DeliveryPosition {
+            next: position.next,
+            oldest_needed: (position.oldest_needed).max(destination.position.oldest_needed),
+        };
+        entry.touch(Row::Destination(name));
+        Ok(DONE)
+    }
+
+    /// Moves every export past the records below `before`. Returns the exports that skipped
+    /// records.
+    pub(crate) fn skip_exports_to(&mut self, entry: &mut Entry, before: u64) -> Vec<String> {
+        let mut skipped = Vec::new();
+        for (name, destination) in &mut self.destinations {
+            let position = &mut destination.position;
+            if destination.settings.kind.is_export() && position.oldest_needed < before {
+                position.oldest_needed = before;
+                position.next = position.next.max(before);
+                entry.touch(Row::Destination(name.clone()));
+                skipped.push(name.clone());
+            }
+        }
+        skipped
+    }
+
+    pub(crate) fn destination_fields(&self, name: &str) -> DescribedFields {
+        let Some(Destination {
+            settings, position, ..
+        }) = self.destination(name)
+        else {
+            return DescribedFields::new();
+        };
+        let text = |text: &Option<String>| text.clone().unwrap_or_default();
+        let url = |url: &Option<String>| url.as_deref().map(redact::url).unwrap_or_default();
+        let events: Vec<&str> = settings.events.iter().map(|one| one.name()).collect();
+        let ca = settings.ca.as_ref().map(|pem| hex(&Sha256::digest(pem)));
+        let next = settings.kind.is_export().then(|| position.next.to_string());
+        Vec::from([
+            ("type", settings.kind.name().into()),
+            ("url", url(&settings.url)),
+            (
+                "format",
+                settings.format.map_or("", |one| one.name()).into(),
+            ),
+            ("credential", text(&settings.credential)),
+            ("ca_sha256", text(&ca)),
+            ("events", events.join(", ")),
+            ("console_url", url(&settings.console_url)),
+            ("key", text(&settings.key)),
+            ("next_record", text(&next)),
+        ])
+    }
+}
+
+const fn position_at(next: u64) -> DeliveryPosition {
+    DeliveryPosition {
+        next,
+        oldest_needed: next,
+    }
+}

@@ -1,0 +1,94 @@
+//! Erases a user's day keys for a period.
+
+use alloc::collections::BTreeSet;
+use alloc::string::ToString as _;
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+use super::describe;
+use super::entry::Entry;
+use super::evidence::{DAY_US, day_of};
+use crate::apply_helpers::{CommandStepResult, within};
+use crate::command::{GrantId, Micros, UserId};
+use crate::effects::{CommandResult, Rejection};
+use crate::{State, limits};
+
+impl State {
+    /// All grants that a user has had, including parts, and revoked and deleted grants.
+    pub fn grants_of_user(&self, user: UserId) -> impl Iterator<Item = GrantId> {
+        let theirs = self
+            .grant_histories()
+            .filter(move |it| it.user == Some(user));
+        theirs.map(|history| history.grant)
+    }
+
+    /// The days of these grants that have a key, or arguments that wait for approval.
+    #[must_use]
+    pub fn erasable(
+        &self,
+        grants: impl Iterator<Item = GrantId>,
+        period: &RangeInclusive<u32>,
+    ) -> BTreeSet<(GrantId, u32)> {
+        let all = grants.flat_map(|grant| {
+            let waiting = self.requests_of(grant).filter(|it| !it.parts.is_empty());
+            let waiting = waiting.map(|request| day_of(request.asked));
+            self.days_with_keys(grant)
+                .chain(waiting)
+                .map(move |day| (grant, day))
+        });
+        all.filter(|(_, day)| period.contains(day)).collect()
+    }
+
+    /// The grants with keys whose user neither the state nor the audit log could name at the
+    /// upgrade. No erasure by user reaches them.
+    pub fn grants_of_unknown_users(&self) -> impl Iterator<Item = GrantId> {
+        let plain = self.day_keys.keys().map(|(grant, _)| grant);
+        let all: BTreeSet<_> = plain.chain(self.sealed_keys.grants.keys()).collect();
+        all.into_iter()
+            .copied()
+            .filter(|grant| self.grant_history(grant).is_none())
+    }
+
+    pub(crate) fn user_erase(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        id: UserId,
+        period: &RangeInclusive<u32>,
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        let keys = self.erasable(self.grants_of_user(id), period);
+        let user = self.user(&id).filter(|_| !keys.is_empty());
+        let user = user.ok_or(CommandResult::NotFound)?;
+        within("day keys", keys.len(), limits::ERASED_KEYS)?;
+        if keys
+            .iter()
+            .any(|(grant, day)| self.hold_on(grant, *day).is_some())
+        {
+            return Err(Rejection::Held.into());
+        }
+        let date = |day: &u32| {
+            let start = Micros(
+                u64::from(*day)
+                    .saturating_mul(DAY_US)
+                    .min(limits::TIME_US_MAX),
+            );
+            describe::time(Some(start))
+                .chars()
+                .take_while(|it| *it != 'T')
+                .collect()
+        };
+        let fields = Vec::from([
+            ("from", date(period.start())),
+            ("to", date(period.end())),
+            ("keys", keys.len().to_string()),
+        ]);
+        let object = (&*id.to_string(), user.name());
+        self.described_record(entry, (actor, "user_erase"), object, &(Vec::new(), fields));
+        let first = self.next_index(entry);
+        for (grant, day) in keys {
+            self.erase(entry, actor, grant, day);
+        }
+        Ok(self.recorded_since(entry, first))
+    }
+}

@@ -1,0 +1,260 @@
+//! Audit records other than calls and changes: reads of the audit log, server tool lists, and
+//! record counts per grant. Also erasure and pruning.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops;
+
+use tollbook_audit::tile::TILE_HASHES;
+use tollbook_audit::{Head, Record, hex, record};
+
+use super::entry::Entry;
+use super::text;
+use crate::cluster::genesis::too_large;
+use crate::command::{GrantId, Micros, Pruned, ServerId};
+use crate::effects::{CommandResult, Rejection};
+use crate::rows::{CensusProgress, Row};
+use crate::{State, limits};
+
+pub(crate) const DAY_US: u64 = 86_400_000_000;
+
+impl State {
+    /// Deletes a day key (crypto-shredding), so that the arguments of the grant's calls on that day
+    /// can no longer be verified.
+    pub(crate) fn erase(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        grant: GrantId,
+        day: u32,
+    ) -> CommandResult {
+        if let Err(rejection) = too_large("actor", actor.len(), limits::NAME_BYTES) {
+            return CommandResult::Rejected(rejection);
+        }
+        if self.hold_on(&grant, day).is_some() {
+            return Rejection::Held.into();
+        }
+        let had_key = self.erase_day_key(entry, grant, day);
+        if !self.erase_requests(entry, grant, day) && !had_key {
+            return CommandResult::NotFound;
+        }
+        entry.touch(Row::DayKey(grant, day));
+        let grant = text::grant(&grant);
+        let record = Record::Erase(record::EraseRecord {
+            actor,
+            grant: &grant,
+            day: Micros(u64::from(day).saturating_mul(DAY_US)),
+        });
+        let first = self.write(entry, None, &record);
+        CommandResult::Recorded { first, count: 1 }
+    }
+
+    pub(crate) fn access(
+        &self,
+        entry: &mut Entry,
+        actor: &str,
+        action: &str,
+        query: &str,
+    ) -> CommandResult {
+        let sizes = [("actor", actor), ("action", action), ("query", query)];
+        for (what, text) in sizes {
+            if let Err(rejection) = too_large(what, text.len(), limits::QUERY_BYTES) {
+                return CommandResult::Rejected(rejection);
+            }
+        }
+        let query = (!query.is_empty()).then_some(query);
+        let record = Record::Access(record::Access {
+            actor,
+            action,
+            query,
+        });
+        let first = self.write(entry, None, &record);
+        CommandResult::Recorded { first, count: 1 }
+    }
+
+    /// Records that a server's tool list has changed. The same hash again writes no record.
+    pub(crate) fn manifest_put(
+        &mut self,
+        entry: &mut Entry,
+        server: ServerId,
+        tools: u32,
+        hash: [u8; 32],
+    ) -> CommandResult {
+        let Some(named) = self.servers.get(&server) else {
+            return CommandResult::NotFound;
+        };
+        let before = self.manifests.get(&server);
+        if before == Some(&hash) {
+            let revision = 1;
+            let changed = false;
+            return CommandResult::Put { revision, changed };
+        }
+        let (id, before, after) = (text::server(&server), text::hex_option(before), hex(&hash));
+        let record = Record::Manifest(record::Manifest {
+            server: &id,
+            server_name: &named.name,
+            tools,
+            before: before.as_deref(),
+            after: &after,
+            tool: None,
+        });
+        let first = self.write(entry, None, &record);
+        self.manifests.insert(server, hash);
+        entry.touch(Row::Manifest(server));
+        CommandResult::Recorded { first, count: 1 }
+    }
+
+    /// Records the latest `gs` (record count) of each grant that has new records since the last
+    /// census. Each command handles a bounded batch, and visits no grant twice, even if it gets
+    /// more records meanwhile.
+    pub(crate) fn census(&mut self, entry: &mut Entry) -> CommandResult {
+        let first = self.next_index(entry);
+        let upto = self.census.and_then(|census| census.upto);
+        let after = upto.map_or(ops::Bound::Unbounded, ops::Bound::Excluded);
+        let untold = self.gs.range((after, ops::Bound::Unbounded));
+        let untold = untold.filter(|(grant, gs)| self.counted.get(*grant) != Some(*gs));
+        let untold: Vec<(GrantId, u64)> = untold
+            .map(|(grant, gs)| (*grant, *gs))
+            .take(limits::CENSUS_GRANTS)
+            .collect();
+        self.write_census(entry, &untold);
+        let today = day_of(entry.t);
+        let rest = untold
+            .last()
+            .filter(|_| untold.len() == limits::CENSUS_GRANTS);
+        let upto = rest.map(|(grant, _)| *grant);
+        let day = today.saturating_sub(u32::from(upto.is_some()));
+        self.census = Some(CensusProgress { day, upto });
+        entry.touch(Row::Census);
+        for (grant, gs) in untold {
+            self.counted.insert(grant, gs);
+            entry.touch(Row::Counted(grant));
+        }
+        self.recorded_since(entry, first)
+    }
+
+    /// Records the latest `gs` of these grants only. The daily census is not affected.
+    pub(crate) fn census_of(&self, entry: &mut Entry, grants: &[GrantId]) -> CommandResult {
+        if let Err(rejection) = too_large("grants", grants.len(), limits::CENSUS_GRANTS) {
+            return CommandResult::Rejected(rejection);
+        }
+        let first = self.next_index(entry);
+        let grants: BTreeSet<&GrantId> = grants.iter().collect();
+        let counted = grants
+            .iter()
+            .filter_map(|id| Some((**id, *self.gs.get(*id)?)));
+        self.write_census(entry, &counted.collect::<Vec<_>>());
+        // A deleted grant may have had records, so only existing grants are reported as unused.
+        let is_unused = |id: &GrantId| self.grants.contains_key(id) && !self.gs.contains_key(id);
+        let unused = grants.into_iter().copied().filter(is_unused);
+        self.write_unused(entry, &unused.collect::<Vec<_>>());
+        self.recorded_since(entry, first)
+    }
+
+    /// Records grants that have no records. Older verifiers reject a count of zero, so these grants
+    /// have a field of their own.
+    pub(crate) fn write_unused(&self, entry: &mut Entry, unused: &[GrantId]) {
+        for part in unused.chunks(tollbook_audit::limits::UNUSED_MAX) {
+            let names: Vec<String> = part.iter().map(text::grant).collect();
+            let unused: Vec<&str> = names.iter().map(String::as_str).collect();
+            let record = record::CensusRecord {
+                grants: &[],
+                unused: &unused,
+            };
+            self.write(entry, None, &Record::Census(record));
+        }
+    }
+
+    pub(crate) fn write_census(&self, entry: &mut Entry, counted: &[(GrantId, u64)]) {
+        for part in counted.chunks(tollbook_audit::limits::CENSUS_MAX) {
+            let names: Vec<(String, u64)> = part
+                .iter()
+                .map(|(grant, gs)| (text::grant(grant), *gs))
+                .collect();
+            let grants: Vec<(&str, u64)> = names.iter().map(|(id, gs)| (&**id, *gs)).collect();
+            let record = record::CensusRecord {
+                grants: &grants,
+                unused: &[],
+            };
+            self.write(entry, None, &Record::Census(record));
+        }
+    }
+
+    /// Lets the nodes delete records that a checkpoint covers. The pruning point only moves
+    /// forward.
+    pub(crate) fn prune(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        pruned: Pruned,
+    ) -> CommandResult {
+        if let Err(rejection) = too_large("actor", actor.len(), limits::NAME_BYTES) {
+            return CommandResult::Rejected(rejection);
+        }
+        let former = self.pruned.as_ref().map_or(0, |pruned| pruned.before);
+        let sealed = self.head.as_ref().map_or(0, Head::sealed_size);
+        let is_next = former < pruned.before && pruned.before <= sealed;
+        if !is_next || !is_edge(pruned.before, &pruned.edge) {
+            return CommandResult::NotFound;
+        }
+        let objects = hex(&self.objects_digest());
+        let record = Record::Prune(record::PruneRecord {
+            actor,
+            before: pruned.before,
+            objects: &objects,
+        });
+        let first = self.write(entry, None, &record);
+        self.pruned = Some(pruned);
+        entry.touch(Row::Pruned);
+        self.baseline_begin(entry);
+        CommandResult::Recorded { first, count: 1 }
+    }
+
+    /// Like `prune`, and also starts deleting the day keys of the pruned records.
+    pub(crate) fn prune_before(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        pruned: Pruned,
+        since: Micros,
+    ) -> CommandResult {
+        let result = self.prune(entry, actor, pruned);
+        if matches!(result, CommandResult::Recorded { .. }) {
+            self.sweep_day_keys(entry, since);
+        }
+        result
+    }
+
+    /// Whether a new day has begun since the last census or, before the first one, since genesis.
+    #[must_use]
+    pub fn census_is_due(&self) -> bool {
+        let begun = self.origin.as_ref().map(|origin| day_of(origin.created));
+        let last = self.census.map(|census| census.day).or(begun);
+        last.is_some_and(|last| last < day_of(self.meta.now))
+    }
+
+    /// The hash of a server's most recent tool list.
+    #[must_use]
+    pub fn manifest(&self, server: &ServerId) -> Option<&[u8; 32]> {
+        self.manifests.get(server)
+    }
+}
+
+/// Whether `edge` has the right number of hashes for each level's last tile in a tree of this size.
+fn is_edge(size: u64, edge: &[Vec<[u8; 32]>]) -> bool {
+    const WIDTH: u64 = TILE_HASHES as u64;
+    let mut left = size;
+    let fits = edge.iter().all(|level| {
+        let width = u64::try_from(level.len()).ok();
+        let fits = left > 0 && width == Some(left % WIDTH);
+        left /= WIDTH;
+        fits
+    });
+    fits && left == 0
+}
+
+/// Days since the Unix epoch.
+pub(crate) fn day_of(time: Micros) -> u32 {
+    u32::try_from(time.0 / DAY_US).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,9 @@
+//! Tool calls: admission, quotas, label counters and outcomes.
+
+pub(crate) mod admit;
+pub(crate) mod handles;
+pub(crate) mod input_rounds;
+pub(crate) mod label_counters;
+pub(crate) mod outcome;
+pub(crate) mod quota;
+pub(crate) mod tasks;

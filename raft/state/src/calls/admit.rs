@@ -1,0 +1,671 @@
+//! Admission control: the checks on an evaluated call when its Raft entry is applied. In order: its
+//! grant is active, it was evaluated under the active revisions, no deferred rule denies it, its
+//! rate limits and quotas hold, and the number of open calls is within the system limits.
+
+mod controls;
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use tollbook_audit::record::{IntentRecord, Reservation, ShadowDecision, Verdict};
+use tollbook_audit::{self as audit, Record, hex};
+
+use super::quota::{CallReservations, ExceededLimit, LimitFailure, PendingCharges};
+use crate::audit::entry::{BatchProposer, Entry, PolicyName};
+use crate::audit::payloads::check_payload;
+use crate::audit::text;
+use crate::cluster::genesis::too_large;
+use crate::command::{
+    CallId, Cause, Decision, Element, GrantId, Intent, IntentFrom, IntentParts, List, Micros,
+    PlaintextArgument, PolicyDigest, RejectionCounts, Scope, ServerId, Window,
+};
+use crate::effects::{
+    AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
+    Unauthorised,
+};
+use crate::planted::{self, Bug};
+use crate::rows::tools::ApprovalRequest;
+use crate::rows::{Grant, OpenCall, Policy, QuotaReservation, Row};
+use crate::{State, limits, windows};
+
+/// The `source` of the `deny_auth` record for a grant that became invalid between evaluation and
+/// commit. The proposing node has already authenticated the client, and an intent need not have the
+/// client's address.
+const SOURCE_ADMISSION: &str = "admission";
+/// The `source` of rejected requests that were counted for a grant that does not exist.
+const SOURCE_UNKNOWN: &str = "unknown";
+
+/// The revisions under which a call was evaluated.
+#[derive(Clone, Copy, Debug)]
+struct Revisions {
+    grant: GrantId,
+    grant_revision: u64,
+    server: ServerId,
+    server_revision: u64,
+    policy: Option<PolicyDigest>,
+}
+
+/// A call's grant and policy, at the revisions under which the call was evaluated.
+#[derive(Clone, Copy)]
+struct GrantAndPolicy<'a> {
+    grant: &'a Grant,
+    policy: Option<&'a Policy>,
+}
+
+/// An intent, with the decisions of its shadow policy.
+struct RecordedIntent<'a> {
+    parts: &'a IntentParts,
+    shadows: Vec<(CallId, ShadowDecision<'a>)>,
+}
+
+/// The admission result for one call of an intent, before it is recorded.
+enum EvaluatedElement {
+    /// The call's quota reservations, and the ID of the approval request that it uses up, if any.
+    Allow(CallReservations, Option<String>),
+    Deny(DenialDetails),
+}
+
+/// The rule that denied a call, with the details for the audit record and the client.
+struct DenialDetails {
+    by: DeniedBy,
+    rule: String,
+    pointer: Option<String>,
+    reason: Option<&'static str>,
+    message: Option<String>,
+    /// The pending or rejected approval request for the call. It may not be stored yet.
+    request: Option<Box<ApprovalRequest>>,
+    hint: Option<DenialHint>,
+}
+
+impl State {
+    pub(crate) fn intent(
+        &mut self,
+        entry: &mut Entry,
+        by: BatchProposer,
+        parts: &IntentParts,
+    ) -> CommandResult {
+        let IntentParts {
+            asked,
+            under,
+            controls,
+            ..
+        } = parts;
+        let IntentFrom { intent, clear, .. } = asked;
+        let revisions = Revisions {
+            grant: intent.grant,
+            grant_revision: intent.grant_revision,
+            server: intent.server,
+            server_revision: intent.server_revision,
+            policy: intent.policy,
+        };
+        if let Err(why) = self.live(entry, &intent.grant) {
+            return self.deny_auth(entry, &intent.grant, why);
+        }
+        if under.is_some_and(|under| !self.is_signed_in(under, &intent.grant, entry.t)) {
+            return self.deny_auth(entry, &intent.grant, Unauthorised::Revoked);
+        }
+        let Some(parties) = self.parties(&revisions) else {
+            return CommandResult::Stale;
+        };
+        let checked = self.check(intent).and_then(|()| check_clear(intent, clear));
+        let checked = checked.and_then(|()| check_from(asked.from.as_deref()));
+        if let Err(rejection) = checked.and_then(|()| check_payloads(parts)) {
+            return CommandResult::Rejected(rejection);
+        }
+        let round = self.round(asked);
+        let kept = round.map_or_else(Vec::new, |round| round.held.clone());
+        let mut tally = PendingCharges::new(self, parties.grant, entry.t, kept);
+        let evaluated = match self.evaluate_all(parties, &mut tally, &intent.elements, controls) {
+            Ok(evaluated) => evaluated,
+            Err(result) => return result,
+        };
+        let shadowed = |ruling| Some((ruling, self.shadow_decision(parties.grant, ruling)?));
+        let shadows = parts.shadows.iter().filter_map(shadowed);
+        let shadows = shadows
+            .map(|(ruling, verdict)| (ruling.call, verdict))
+            .collect();
+        let parts = &RecordedIntent { parts, shadows };
+        if evaluated
+            .iter()
+            .any(|evaluated| matches!(evaluated, EvaluatedElement::Deny(_)))
+        {
+            return self.record_denials(entry, parts, evaluated);
+        }
+        let bound = self.bound_reached(&intent.grant, evaluated.len(), &tally);
+        if let Some(bound) = bound.or_else(|| self.label_limit_reached(parties.grant, controls)) {
+            return CommandResult::Full(bound);
+        }
+        let added = tally.into_added().collect();
+        self.charge(entry, added);
+        for own in controls {
+            self.add_seen(entry, &intent.grant, &own.labels, 1);
+        }
+        self.record_admission(entry, by, parts, evaluated)
+    }
+
+    pub(crate) fn list(&mut self, entry: &mut Entry, list: &List) -> CommandResult {
+        let revisions = Revisions {
+            grant: list.grant,
+            grant_revision: list.grant_revision,
+            server: list.server,
+            server_revision: list.server_revision,
+            policy: list.policy,
+        };
+        if let Err(why) = self.live(entry, &list.grant) {
+            return self.deny_auth(entry, &list.grant, why);
+        }
+        let Some(policy) = self.parties(&revisions).map(|parties| parties.policy) else {
+            return CommandResult::Stale;
+        };
+        let policy = policy.map(PolicyName::of);
+        let gs = self.next_gs(entry, &list.grant);
+        let record = Record::List(audit::record::ListRecord {
+            gs,
+            grant: &text::grant(&list.grant),
+            server: &text::server(&list.server),
+            offered: list.offered,
+            shown: list.shown,
+            offered_hash: &hex(&list.offered_hash),
+            shown_hash: &hex(&list.shown_hash),
+            policy: policy.as_ref().map(PolicyName::as_ref),
+        });
+        let first = self.write(entry, None, &record);
+        CommandResult::Recorded { first, count: 1 }
+    }
+
+    /// Records counts of rejected requests. A grant that does not exist has no record sequence
+    /// number (`gs`), so its count goes into a `deny_auth` record and is not lost.
+    pub(crate) fn refused(
+        &mut self,
+        entry: &mut Entry,
+        refused: &RejectionCounts,
+    ) -> CommandResult {
+        let rows = refused.grants.len().saturating_add(refused.strangers.len());
+        if let Err(rejection) = too_large("refusals", rows, limits::REFUSED_ROWS) {
+            return CommandResult::Rejected(rejection);
+        }
+        let first = self.next_index(entry);
+        for (grant, reason, count) in refused.grants.iter().filter(|row| row.2 > 0) {
+            if self.grants.contains_key(grant) {
+                let gs = self.next_gs(entry, grant);
+                let grant = &text::grant(grant);
+                let record = audit::record::RefusedRecord {
+                    gs,
+                    grant,
+                    reason,
+                    count: *count,
+                };
+                self.write(entry, None, &Record::Refused(record));
+            } else {
+                self.deny_auth_record(entry, SOURCE_UNKNOWN, reason, None, *count);
+            }
+        }
+        for (source, reason, grant, count) in refused.strangers.iter().filter(|row| row.3 > 0) {
+            self.deny_auth_record(entry, source, reason, grant.as_ref(), *count);
+        }
+        self.recorded_since(entry, first)
+    }
+
+    /// Step 1: checks that the grant is active. Uses the replicated time, so all replicas agree.
+    fn live(&self, entry: &Entry, id: &GrantId) -> Result<(), Unauthorised> {
+        let grant = self.grants.get(id).ok_or(Unauthorised::Unknown)?;
+        if grant.revoked_at.is_some() && !planted::is(Bug::DropRevocation) {
+            return Err(Unauthorised::Revoked);
+        }
+        if grant.expires.is_some_and(|end| entry.t >= end) {
+            return Err(Unauthorised::Expired);
+        }
+        if grant.not_before.is_some_and(|start| entry.t < start) {
+            return Err(Unauthorised::NotYetValid);
+        }
+        Ok(())
+    }
+
+    /// Step 2: looks up the grant and its policy. Returns `None` if any revision has changed.
+    fn parties(&self, decided: &Revisions) -> Option<GrantAndPolicy<'_>> {
+        let grant = self.grants.get(&decided.grant)?;
+        let server = self.servers.get(&decided.server)?;
+        let policy = grant
+            .policy
+            .as_deref()
+            .and_then(|name| self.policies.get(name));
+        let same = grant.revision == decided.grant_revision
+            && grant.server == decided.server
+            && server.revision == decided.server_revision
+            && policy.map(|policy| policy.digest) == decided.policy;
+        (same || planted::is(Bug::DropRevisionCheck)).then_some(GrantAndPolicy { grant, policy })
+    }
+
+    /// Rejects an intent that no correct proposer sends, before anything is evaluated or charged.
+    fn check(&self, intent: &Intent) -> Result<(), Rejection> {
+        if intent.elements.is_empty() {
+            return Err(Rejection::Empty);
+        }
+        too_large("elements", intent.elements.len(), limits::ELEMENTS)?;
+        let mut calls = BTreeSet::new();
+        for element in &intent.elements {
+            let used =
+                self.open.contains_key(&element.call) || self.settled.contains_key(&element.call);
+            if used || !calls.insert(element.call) {
+                return Err(Rejection::DuplicateCall);
+            }
+            too_large(
+                "commitments",
+                element.commitments.len(),
+                limits::COMMITMENTS,
+            )?;
+            for (path, _) in &element.commitments {
+                too_large("commitment path", path.len(), limits::COMMITMENT_PATH_BYTES)?;
+            }
+            match &element.decision {
+                Decision::Allow { charges } => {
+                    too_large("charges", charges.len(), limits::CHARGES)?;
+                }
+                Decision::Deny(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Step 4: returns the system limit that admitting these calls would exceed, if any.
+    fn bound_reached(
+        &self,
+        grant: &GrantId,
+        calls: usize,
+        tally: &PendingCharges<'_>,
+    ) -> Option<Bound> {
+        let over = |now: usize, more: usize, limit| now.saturating_add(more) > limit;
+        if over(self.open_count_of(grant), calls, limits::OPEN_PER_GRANT) {
+            Some(Bound::OpenPerGrant)
+        } else if over(self.open.len(), calls, limits::OPEN) {
+            Some(Bound::Open)
+        } else if over(self.counters.len(), tally.new_counters(), limits::COUNTERS) {
+            Some(Bound::Counters)
+        } else {
+            None
+        }
+    }
+
+    fn record_admission(
+        &mut self,
+        entry: &mut Entry,
+        by: BatchProposer,
+        recorded: &RecordedIntent<'_>,
+        evaluated: Vec<EvaluatedElement>,
+    ) -> CommandResult {
+        let intent = &recorded.parts.asked.intent;
+        let mut calls = Vec::with_capacity(evaluated.len());
+        for (element, evaluated) in intent.elements.iter().zip(evaluated) {
+            let (CallReservations { kept, new }, request) = match evaluated {
+                EvaluatedElement::Allow(held, request) => (held, request),
+                EvaluatedElement::Deny(_) => (CallReservations::default(), None),
+            };
+            let verdict = (Verdict::Allow, request.as_deref());
+            let index = self.intent_record(entry, recorded, element, verdict, &new);
+            if let Some(id) = request.filter(|_| !planted::is(Bug::KeepApproval)) {
+                self.request_use(entry, id, element.call);
+            }
+            let (call, t) = (element.call, entry.t);
+            self.open_insert(OpenCall {
+                call,
+                grant: intent.grant,
+                node: by.node,
+                boot: by.boot,
+                admitted: t,
+                index,
+                held: kept.into_iter().chain(new).collect(),
+            });
+            entry.touch(Row::Open(call));
+            calls.push(AdmittedCall {
+                call,
+                t,
+                index,
+                frame: [0; 32],
+            });
+        }
+        self.consume_round(entry, &recorded.parts.asked);
+        CommandResult::Admitted(calls)
+    }
+
+    /// Records only the denied calls. The others are neither forwarded nor fully checked, and an
+    /// `intent` record that says `allow` always means that the call may have run.
+    fn record_denials(
+        &mut self,
+        entry: &mut Entry,
+        recorded: &RecordedIntent<'_>,
+        evaluated: Vec<EvaluatedElement>,
+    ) -> CommandResult {
+        let mut results = Vec::with_capacity(evaluated.len());
+        for (element, evaluated) in recorded.parts.asked.intent.elements.iter().zip(evaluated) {
+            let call = element.call;
+            let ruling = match evaluated {
+                EvaluatedElement::Allow(..) => {
+                    results.push(ElementResult::NotRun(call));
+                    continue;
+                }
+                EvaluatedElement::Deny(ruling) => ruling,
+            };
+            let verdict = Verdict::Deny {
+                rule: &ruling.rule,
+                pointer: ruling.pointer.as_deref(),
+                reason: ruling.reason,
+                message: ruling.message.as_deref(),
+            };
+            let verdict = (verdict, ruling.request.as_ref().map(|request| &*request.id));
+            let index = self.intent_record(entry, recorded, element, verdict, &[]);
+            let DenialDetails {
+                by,
+                rule,
+                pointer,
+                reason,
+                message,
+                request,
+                hint,
+            } = ruling;
+            let named = request
+                .as_ref()
+                .map(|request| (request.id.clone(), request.until));
+            if let Some(new) = request.filter(|request| self.request(&request.id).is_none()) {
+                self.request_put(entry, *new);
+            }
+            let (t, frame) = (entry.t, [0; 32]);
+            results.push(ElementResult::Denied(Denial {
+                call,
+                t,
+                index,
+                frame,
+                by,
+                rule,
+                pointer,
+                reason,
+                message,
+                request: named,
+                hint,
+            }));
+        }
+        CommandResult::Denied(results)
+    }
+
+    fn intent_record(
+        &mut self,
+        entry: &mut Entry,
+        RecordedIntent { parts, shadows }: &RecordedIntent<'_>,
+        element: &Element,
+        (verdict, request): (Verdict<'_>, Option<&str>),
+        held: &[QuotaReservation],
+    ) -> u64 {
+        let (asked, intent) = (&parts.asked, &parts.asked.intent);
+        let payload = parts.payloads.iter().find(|(of, _)| *of == element.call);
+        let payload = payload.map(|(_, captured)| self.place_payload(entry, captured));
+        let resumes = self.round(asked).map(|round| text::call(&round.call));
+        let gs = self.next_gs(entry, &intent.grant);
+        let grant = self.grants.get(&intent.grant).expect("admission found it");
+        let server = self
+            .servers
+            .get(&intent.server)
+            .expect("admission found it");
+        let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
+        let policy = policy.map(PolicyName::of);
+        let (keys, unnamed) = argument_keys(element);
+        let commitments = element.commitments.iter();
+        let commitments: Vec<_> = commitments.map(|(path, c)| (&**path, hex(c))).collect();
+        let commitments: Vec<_> = commitments.iter().map(|(path, c)| (*path, &**c)).collect();
+        let clear = asked.clear.iter().filter(|of| of.call == element.call);
+        let clear: Vec<(&str, &str)> = clear.map(|clear| (&*clear.path, &*clear.value)).collect();
+        let session = text::hex_option(intent.session.as_ref());
+        let tool_definition = text::hex_option(element.tool_definition.as_ref());
+        let rpc_id = text::hex_option(element.rpc_id.as_ref());
+        let sign_in = parts.under.map(|under| text::sign_in(&under.id));
+        let checks = parts.sender.as_ref().and_then(|sender| sender.checks());
+        let record = Record::Intent(IntentRecord {
+            gs,
+            grant: &text::grant(&intent.grant),
+            label: &grant.label,
+            owner: grant.owner.as_deref(),
+            client: &intent.client,
+            session: session.as_deref(),
+            server: &text::server(&server.id),
+            server_name: &server.name,
+            method: &element.method,
+            tool: element.tool.as_deref(),
+            tool_definition: tool_definition.as_deref(),
+            verdict,
+            policy: policy.as_ref().map(PolicyName::as_ref),
+            grant_revision: intent.grant_revision,
+            server_revision: intent.server_revision,
+            reservations: &reservations(held),
+            argument_keys: &keys,
+            argument_keys_more: element.argument_keys_more.saturating_add(unnamed),
+            commitments: &commitments,
+            clear: &clear,
+            traceparent: element.traceparent.as_deref(),
+            rpc_id: rpc_id.as_deref(),
+            from: asked.from.as_deref(),
+            resumes: resumes.as_deref(),
+            sign_in: sign_in.as_deref(),
+            request,
+            payload,
+            shadow: shadows
+                .iter()
+                .find_map(|(of, it)| (*of == element.call).then_some(*it)),
+            sender: parts
+                .sender
+                .as_ref()
+                .map(|it| it.recorded(checks.as_deref())),
+        });
+        self.write(entry, Some(&element.call), &record)
+    }
+
+    fn deny_auth(
+        &mut self,
+        entry: &mut Entry,
+        grant: &GrantId,
+        why: Unauthorised,
+    ) -> CommandResult {
+        self.deny_auth_record(entry, SOURCE_ADMISSION, why.text(), Some(grant), 1);
+        CommandResult::Unauthorised(why)
+    }
+
+    /// Names the grant only if it exists, so that a forged token cannot put text in the audit log.
+    fn deny_auth_record(
+        &mut self,
+        entry: &mut Entry,
+        source: &str,
+        reason: &str,
+        grant: Option<&GrantId>,
+        count: u64,
+    ) {
+        let grant = grant
+            .filter(|grant| self.grants.contains_key(grant))
+            .map(text::grant);
+        let grant = grant.as_deref();
+        let record = audit::record::DenyAuth {
+            source,
+            reason,
+            grant,
+            count,
+        };
+        self.write(entry, None, &Record::DenyAuth(record));
+    }
+
+    /// Increments and returns `gs`, the gapless sequence number of the grant's audit records.
+    pub(crate) fn next_gs(&mut self, entry: &mut Entry, grant: &GrantId) -> u64 {
+        entry.touch(Row::Gs(*grant));
+        let gs = self.gs.entry(*grant).or_default();
+        *gs = gs.saturating_add(1);
+        *gs
+    }
+}
+
+/// Returns the argument keys to record, and the number of keys that are left out.
+fn argument_keys(element: &Element) -> (Vec<&str>, u32) {
+    let keys = element.argument_keys.iter().map(String::as_str);
+    let keys = keys.filter(|key| key.len() <= limits::ARGUMENT_KEY_BYTES);
+    let keys: Vec<&str> = keys.take(limits::ARGUMENT_KEYS).collect();
+    let unnamed = element.argument_keys.len().saturating_sub(keys.len());
+    (keys, u32::try_from(unnamed).unwrap_or(u32::MAX))
+}
+
+/// Checks the number and size of the argument values that are recorded as plaintext.
+fn check_clear(intent: &Intent, clear: &[PlaintextArgument]) -> Result<(), Rejection> {
+    let most = limits::CLEAR.saturating_mul(intent.elements.len());
+    too_large("clear values", clear.len(), most)?;
+    for PlaintextArgument { path, value, .. } in clear {
+        too_large("clear path", path.len(), limits::COMMITMENT_PATH_BYTES)?;
+        too_large("clear value", value.len(), limits::CLEAR_BYTES)?;
+    }
+    Ok(())
+}
+
+fn check_payloads(parts: &IntentParts) -> Result<(), Rejection> {
+    let (payloads, calls) = (&parts.payloads, parts.asked.intent.elements.len());
+    too_large("payloads", payloads.len(), calls)?;
+    payloads.iter().try_for_each(|(_, of)| check_payload(of))
+}
+
+fn check_from(from: Option<&str>) -> Result<(), Rejection> {
+    let length = from.map_or(0, str::len);
+    too_large("from", length, limits::ADDRESS_BYTES)
+}
+
+/// Converts quota reservations to their form in audit records.
+pub(crate) fn reservations(held: &[QuotaReservation]) -> Vec<Reservation<'_>> {
+    let of = |hold| {
+        let QuotaReservation { key, amount }: &QuotaReservation = hold;
+        Reservation {
+            counter: &key.counter,
+            window: match key.window {
+                Window::Minute => "minute",
+                Window::Hour => "hour",
+                Window::Day => "day",
+                Window::Month => "month",
+            },
+            scope: match key.account.scope() {
+                Scope::Grant => "grant",
+                Scope::Policy => "policy",
+                Scope::Server => "server",
+                Scope::Owner => "owner",
+            },
+            window_start: key.start,
+            amount: *amount,
+        }
+    };
+    held.iter().map(of).collect()
+}
+
+/// Step 3: reserves quota for a call that the policy allowed. A policy's denial is passed on.
+fn evaluate(
+    policy: Option<&Policy>,
+    tally: &mut PendingCharges<'_>,
+    element: &Element,
+) -> Result<EvaluatedElement, Rejection> {
+    match &element.decision {
+        Decision::Allow { charges } => {
+            // A grant without a policy denies every call, whatever the proposer decided.
+            let policy = policy.ok_or(Rejection::Decision)?;
+            let rows: Result<Vec<_>, Rejection> = charges
+                .iter()
+                .map(|charge| Ok((*charge, row(&policy.limits, charge.limit)?)))
+                .collect();
+            match tally.reserve(rows?.into_iter()) {
+                Ok(held) => Ok(EvaluatedElement::Allow(held, None)),
+                Err(spent) => spent_ruling(policy, spent, tally.t).map(EvaluatedElement::Deny),
+            }
+        }
+        Decision::Deny(cause) => cause_ruling(policy, element, *cause).map(EvaluatedElement::Deny),
+    }
+}
+
+fn spent_ruling(
+    policy: &Policy,
+    spent: ExceededLimit,
+    now: Micros,
+) -> Result<DenialDetails, Rejection> {
+    let limit = row(&policy.limits, spent.row)?;
+    Ok(DenialDetails {
+        by: DeniedBy::Limit(spent.row),
+        rule: limit.rule.clone(),
+        pointer: Some(limit.pointer.clone()),
+        reason: Some(match spent.why {
+            LimitFailure::Amount => "amount",
+            LimitFailure::Max | LimitFailure::OverMax => "limit",
+        }),
+        message: limit.message.clone(),
+        request: None,
+        hint: (spent.why == LimitFailure::Max)
+            .then(|| DenialHint::ResetsAt(windows::span(limit.window, now).end)),
+    })
+}
+
+fn cause_ruling(
+    policy: Option<&Policy>,
+    element: &Element,
+    cause: Cause,
+) -> Result<DenialDetails, Rejection> {
+    let place = |rule: &str, pointer: Option<&str>| DenialDetails {
+        by: DeniedBy::Policy(cause),
+        rule: rule.into(),
+        pointer: pointer.map(String::from),
+        reason: None,
+        message: None,
+        request: None,
+        hint: None,
+    };
+    match (cause, policy) {
+        (Cause::NoPolicy, None) => Ok(DenialDetails {
+            reason: Some("no_policy"),
+            ..place("/default", None)
+        }),
+        (Cause::NoPolicy, Some(_)) | (_, None) => Err(Rejection::Decision),
+        (Cause::Default | Cause::Method { listed: false }, Some(_)) => {
+            Ok(place("/default", Some("/default")))
+        }
+        (Cause::Method { listed: true }, Some(_)) => {
+            Ok(place("/methods/deny", Some("/methods/deny")))
+        }
+        (Cause::Pin { changed }, Some(_)) => {
+            let tool = element.tool.as_deref().unwrap_or_default();
+            Ok(DenialDetails {
+                reason: Some(if changed { "changed" } else { "new" }),
+                ..place(&format!("/pin/{tool}"), None)
+            })
+        }
+        (Cause::NoSchema(rule), Some(policy)) => {
+            let row = row(&policy.rules, rule)?;
+            Ok(DenialDetails {
+                reason: Some("no_schema"),
+                ..place(&row.rule, Some(&row.pointer))
+            })
+        }
+        (Cause::NotCaptured(why), Some(_)) => Ok(DenialDetails {
+            reason: Some(why.name()),
+            ..place("/audit/required", None)
+        }),
+        (Cause::Hidden, Some(_)) => {
+            let tool = element.tool.as_deref().unwrap_or_default();
+            Ok(place(&format!("/hide/{tool}"), Some("/hide")))
+        }
+        (
+            Cause::Rule {
+                rule,
+                indeterminate,
+            },
+            Some(policy),
+        ) => {
+            let row = row(&policy.rules, rule)?;
+            Ok(DenialDetails {
+                reason: indeterminate.then_some("indeterminate"),
+                message: row.message.clone(),
+                ..place(&row.rule, Some(&row.pointer))
+            })
+        }
+    }
+}
+
+fn row<T>(table: &[T], row: u32) -> Result<&T, Rejection> {
+    let at = usize::try_from(row).map_err(|_| Rejection::Row { row })?;
+    table.get(at).ok_or(Rejection::Row { row })
+}

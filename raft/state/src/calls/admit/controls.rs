@@ -1,0 +1,263 @@
+//! The admission checks that precede quotas: tool pinning, `seen` rules, and approval rules.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{DenialDetails, EvaluatedElement, GrantAndPolicy, cause_ruling, evaluate, row};
+use crate::apply_helpers::within;
+use crate::calls::quota::PendingCharges;
+use crate::command::{
+    AdmissionControls, Cause, Decision, DeferredRule, Element, ExactCall, GrantId, Label, Micros,
+    ServerId,
+};
+use crate::effects::{CommandResult, DenialHint, Rejection};
+use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
+use crate::rows::{Grant, Policy, VaultRow};
+use crate::servers::credentials::sealed_by;
+use crate::{State, ToolState, limits};
+
+/// The maximum number of rule messages that one denial includes.
+const MESSAGES_MAX: usize = 8;
+
+/// The result of evaluating a call's deferred rules.
+enum Clearance {
+    /// The call proceeds to the quota check. Has the ID of its approval request, if it needed one.
+    Cleared(Option<String>),
+    Stopped(Box<DenialDetails>),
+}
+
+impl State {
+    /// Returns the deferred rules that match the current label counters. Each `earlier` call of the
+    /// same intent adds 1 to the counters of its labels.
+    #[must_use]
+    pub fn matching_rules<'r>(
+        &self,
+        grant: &GrantId,
+        open: &'r [DeferredRule],
+        earlier: &[AdmissionControls],
+    ) -> Vec<&'r DeferredRule> {
+        let Some(grant) = self.grant(grant).filter(|_| !open.is_empty()) else {
+            return Vec::new();
+        };
+        let account = self.account_of(grant);
+        let has_seen = |(label, least): &(Label, u64)| {
+            let sum = self.label_total(&account, label);
+            let pending = earlier.iter().filter(|of| of.labels.contains(label));
+            pending.fold(sum, |sum, _| sum.saturating_add(1)) >= *least
+        };
+        open.iter()
+            .filter(|rule| rule.seen.iter().all(has_seen))
+            .collect()
+    }
+
+    /// Runs the admission checks on each call. `controls` has one entry per call, or is empty.
+    pub(super) fn evaluate_all(
+        &self,
+        parties: GrantAndPolicy<'_>,
+        tally: &mut PendingCharges<'_>,
+        elements: &[Element],
+        controls: &[AdmissionControls],
+    ) -> Result<Vec<EvaluatedElement>, CommandResult> {
+        if !controls.is_empty() && controls.len() != elements.len() {
+            return Err(Rejection::Decision.into());
+        }
+        let mut all = Vec::with_capacity(elements.len());
+        for (at, element) in elements.iter().enumerate() {
+            if !self.is_pinned_so(parties.grant.server, &parties.grant.id, element) {
+                return Err(CommandResult::Stale);
+            }
+            let Some((own, earlier)) = controls.get(..=at).and_then(<[_]>::split_last) else {
+                all.push(evaluate(parties.policy, tally, element)?);
+                continue;
+            };
+            within(
+                "labels",
+                own.labels.iter().map(Label::len).sum(),
+                limits::LABELS_BYTES,
+            )?;
+            let matching = self.matching_rules(&parties.grant.id, &own.open, earlier);
+            // One approval must not serve two elements.
+            let exact = if elements.len() > 1 {
+                Some(&ExactCall::InBatch)
+            } else {
+                own.exact.as_ref()
+            };
+            all.push(match self.clear(parties, element, &matching, exact)? {
+                Clearance::Stopped(ruling) => EvaluatedElement::Deny(*ruling),
+                Clearance::Cleared(request) => match evaluate(parties.policy, tally, element)? {
+                    EvaluatedElement::Allow(held, _) => EvaluatedElement::Allow(held, request),
+                    EvaluatedElement::Deny(ruling) => EvaluatedElement::Deny(DenialDetails {
+                        message: own.message.clone().or(ruling.message),
+                        ..ruling
+                    }),
+                },
+            });
+        }
+        Ok(all)
+    }
+
+    /// Whether the tool's pinning state is the same as when the call was evaluated.
+    fn is_pinned_so(&self, server: ServerId, grant: &GrantId, element: &Element) -> bool {
+        let has_list = |_: &&str| self.inventory(server).first_list_ends.is_some();
+        let Some(tool) = element.tool.as_deref().filter(has_list) else {
+            return true;
+        };
+        let (state, accepted) = self.pin_for(server, tool, grant);
+        let agrees = match element.decision {
+            Decision::Allow { .. } => !state.is_held(),
+            Decision::Deny(Cause::Pin { .. }) => state.is_held() || state == ToolState::Unlisted,
+            Decision::Deny(_) => true,
+        };
+        agrees && accepted.map(|accepted| accepted.hash) == element.tool_definition
+    }
+
+    fn clear(
+        &self,
+        parties: GrantAndPolicy<'_>,
+        element: &Element,
+        matching: &[&DeferredRule],
+        exact: Option<&ExactCall>,
+    ) -> Result<Clearance, CommandResult> {
+        let asks = |rule: &DeferredRule| rule.ask.is_some() && !rule.indeterminate;
+        let Some(first) = matching.iter().min_by_key(|rule| asks(rule)) else {
+            return Ok(Clearance::Cleared(None));
+        };
+        let policy = parties.policy.ok_or(Rejection::Decision)?;
+        let cause = Cause::Rule {
+            rule: first.rule,
+            indeterminate: first.indeterminate,
+        };
+        let mut ruling = Box::new(cause_ruling(Some(policy), element, cause)?);
+        if !asks(first) {
+            ruling.hint = (!first.seen.is_empty()).then_some(DenialHint::Seen);
+            return Ok(Clearance::Stopped(ruling));
+        }
+        // The proposer's label counters were out of date, so it did not send the arguments that
+        // approvers need to see.
+        let reason = match exact.ok_or(CommandResult::Stale)? {
+            ExactCall::InBatch => "batch",
+            ExactCall::TooLarge => "too_large",
+            ExactCall::Sealed { digest, parts } => {
+                let draft = self.draft(parties.grant, policy, element, matching, *digest);
+                ruling.request = self.find_or_make(draft, parts)?.map(Box::new);
+                match ruling
+                    .request
+                    .as_deref()
+                    .map(|request| (request.status, &request.id))
+                {
+                    Some((ApprovalStatus::Approved, id)) => {
+                        return Ok(Clearance::Cleared(Some(id.clone())));
+                    }
+                    Some((ApprovalStatus::Refused, _)) => "refused",
+                    Some((ApprovalStatus::Waiting | ApprovalStatus::Void, _)) => "ask",
+                    None => "too_many",
+                }
+            }
+        };
+        let rows = matching
+            .iter()
+            .filter_map(|rule| row(&policy.rules, rule.rule).ok());
+        let messages: Vec<_> = rows
+            .filter_map(|row| row.message.as_deref())
+            .take(MESSAGES_MAX)
+            .collect();
+        ruling.message = (!messages.is_empty()).then(|| messages.join(" "));
+        ruling.reason = Some(reason);
+        ruling.hint = ruling.request.as_ref().and_then(|of| self.hint_for(of));
+        Ok(Clearance::Stopped(ruling))
+    }
+
+    /// Returns the approver's message, or points to an approval of the same tool with other
+    /// arguments. Models reword free text when they retry, and would otherwise ask for approval
+    /// forever.
+    fn hint_for(&self, request: &ApprovalRequest) -> Option<DenialHint> {
+        if request.status == ApprovalStatus::Refused {
+            let message = request.terms.as_ref()?.message.as_deref()?;
+            return Some(DenialHint::Rejected(message.into()));
+        }
+        let approved = self.requests_of(request.grant).filter(|other| {
+            other.status == ApprovalStatus::Approved
+                && other.tool == request.tool
+                && other.digest != request.digest
+                && !other.is_in_use()
+                && self.now() < other.until
+        });
+        let newest = approved.max_by_key(|other| other.asked)?;
+        Some(DenialHint::OtherApproved(newest.id.as_str().into()))
+    }
+
+    /// Drafts one request for all rules that require approval, with the highest number of approvers
+    /// and the shortest lifetime among them.
+    fn draft(
+        &self,
+        grant: &Grant,
+        policy: &Policy,
+        element: &Element,
+        asking: &[&DeferredRule],
+        digest: [u8; 32],
+    ) -> ApprovalRequest {
+        let asks = asking.iter().filter_map(|rule| rule.ask);
+        let (seconds, approver_count) = asks.fold((u32::MAX, 1), |all, one| {
+            (all.0.min(one.0), all.1.max(one.1))
+        });
+        let time = u64::from(seconds).saturating_mul(1_000_000);
+        ApprovalRequest {
+            id: String::new(),
+            grant: grant.id,
+            call: element.call,
+            tool: element.tool.clone().unwrap_or_default(),
+            digest,
+            policy: policy.digest,
+            definition: element.tool_definition,
+            rules: asking.iter().map(|rule| rule.rule).collect(),
+            approver_count,
+            asked: self.now(),
+            until: Micros(self.now().0.saturating_add(time)),
+            approvers: Vec::new(),
+            status: ApprovalStatus::Waiting,
+            parts: Vec::new(),
+            terms: self.new_terms(grant),
+        }
+    }
+
+    /// Finds or creates the approval request for exactly this call. Returns `None` if there is no
+    /// room for a new request.
+    fn find_or_make(
+        &self,
+        draft: ApprovalRequest,
+        parts: &[Vec<u8>],
+    ) -> Result<Option<ApprovalRequest>, CommandResult> {
+        let same = self.requests_of(draft.grant).filter(|known| {
+            known.status != ApprovalStatus::Void
+                && !known.is_in_use()
+                && self.now() < known.until
+                && (known.digest, known.policy, known.definition)
+                    == (draft.digest, draft.policy, draft.definition)
+                && (&known.tool, &known.rules) == (&draft.tool, &draft.rules)
+                && (known.terms.is_none() || self.is_current(known))
+        });
+        // Two requests match if the call was repeated while its approval was in use.
+        let same = same.min_by_key(|known| match known.status {
+            ApprovalStatus::Refused => 0,
+            ApprovalStatus::Approved => 1,
+            ApprovalStatus::Waiting | ApprovalStatus::Void => 2,
+        });
+        if same.is_some() {
+            return Ok(same.cloned());
+        }
+        within("parts", parts.len(), 2)?;
+        for part in parts {
+            within("arguments", part.len(), limits::SEALED_BYTES)?;
+            if sealed_by(part) != self.vault().and_then(VaultRow::newest) {
+                return Err(CommandResult::Stale);
+            }
+        }
+        let id = self.next_request_id(draft.grant, draft.call);
+        Ok(id.map(|id| ApprovalRequest {
+            id,
+            parts: parts.to_vec(),
+            ..draft
+        }))
+    }
+}

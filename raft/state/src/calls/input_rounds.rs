@@ -1,0 +1,82 @@
+//! Calls for which the server asked for more input. The client repeats the call with the input, and
+//! all rounds count as one call for quotas: each round's reservation is kept until the next round
+//! takes it over.
+
+use alloc::vec::Vec;
+
+use crate::audit::entry::Entry;
+use crate::command::{GrantId, Handle, IntentFrom};
+use crate::rows::{InputRound, OpenCall, Row};
+use crate::{RoundKey, State, limits};
+
+impl State {
+    /// The previous round of the call that this intent resumes, if that round is still stored.
+    pub(crate) fn round(&self, asked: &IntentFrom) -> Option<&InputRound> {
+        let asks = asked.resumes?;
+        self.rounds.get(&(asked.intent.grant, asks))
+    }
+
+    /// Removes the resumed round. A round can be resumed only once: sending the same input again
+    /// starts a new call.
+    pub(crate) fn consume_round(&mut self, entry: &mut Entry, asked: &IntentFrom) {
+        if let Some(asks) = asked.resumes {
+            self.forget_round(entry, (asked.intent.grant, asks));
+        }
+    }
+
+    /// Stores the call's reservations for its next round. A call without reservations needs no row.
+    pub(crate) fn keep_round(&mut self, entry: &mut Entry, open: OpenCall, asks: Handle) {
+        if open.held.is_empty() {
+            return;
+        }
+        let key = (open.grant, asks);
+        self.forget_round(entry, key);
+        if self.rounds.len() >= limits::ROUNDS
+            && let Some(oldest) = self.round_order.first().map(|(_, oldest)| *oldest)
+        {
+            self.forget_round(entry, oldest);
+        }
+        let round = InputRound {
+            grant: open.grant,
+            asks,
+            call: open.call,
+            asked: entry.t,
+            held: open.held,
+        };
+        self.round_insert(round);
+        entry.touch(Row::Round(key.0, key.1));
+    }
+
+    pub(crate) fn round_insert(&mut self, round: InputRound) {
+        let key = (round.grant, round.asks);
+        self.round_order.insert((round.asked, key));
+        self.rounds.insert(key, round);
+    }
+
+    /// Removes rounds that were not resumed in time.
+    pub(crate) fn forget_rounds(&mut self, entry: &mut Entry) {
+        let over = entry.t.0.saturating_sub(limits::ROUND_KEEP_US);
+        let old = self.round_order.iter().take(limits::FORGET_ROWS);
+        let old = old.take_while(|(asked, _)| asked.0 < over);
+        let old: Vec<_> = old.map(|(_, key)| *key).collect();
+        for key in old {
+            self.forget_round(entry, key);
+        }
+    }
+
+    /// Removes all rounds of a grant.
+    pub(crate) fn forget_rounds_of(&mut self, entry: &mut Entry, grant: GrantId) {
+        let all = (grant, Handle([0; 16]))..=(grant, Handle([0xff; 16]));
+        let keys: Vec<RoundKey> = self.rounds.range(all).map(|(key, _)| *key).collect();
+        for key in keys {
+            self.forget_round(entry, key);
+        }
+    }
+
+    fn forget_round(&mut self, entry: &mut Entry, key: RoundKey) {
+        if let Some(round) = self.rounds.remove(&key) {
+            self.round_order.remove(&(round.asked, key));
+            entry.touch(Row::Round(key.0, key.1));
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! Quota counters. A call's reservations succeed or fail together, and never exceed a limit's
+//! `max`.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::vec::Vec;
+
+use crate::audit::describe;
+use crate::audit::entry::Entry;
+use crate::cluster::genesis::too_large;
+use crate::command::{
+    Account, Charge, Counter, CounterKey, GARBAGE_COLLECTION, LimitRow, Micros, Scope,
+};
+use crate::effects::{Bound, CommandResult, Rejection};
+use crate::planted::{self, Bug};
+use crate::rows::{Grant, QuotaReservation, Row};
+use crate::{State, limits, windows};
+
+/// The amounts that one intent would reserve, on top of the current counters.
+#[derive(Debug)]
+pub(crate) struct PendingCharges<'a> {
+    state: &'a State,
+    grant: &'a Grant,
+    pub(crate) t: Micros,
+    added: BTreeMap<CounterKey, u64>,
+    /// Reservations from an earlier round of the call, which are not charged again.
+    kept: Vec<QuotaReservation>,
+}
+
+/// The quota reservations of one call.
+#[derive(Debug, Default)]
+pub(crate) struct CallReservations {
+    /// Carried over from an earlier round.
+    pub(crate) kept: Vec<QuotaReservation>,
+    /// Charged in this round.
+    pub(crate) new: Vec<QuotaReservation>,
+}
+
+/// The first limit, in policy order, that denies a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ExceededLimit {
+    pub(crate) row: u32,
+    pub(crate) why: LimitFailure,
+}
+
+/// Why a limit denies a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LimitFailure {
+    /// An amount that could not be read, or that is over `limits::AMOUNT_MAX`.
+    Amount,
+    /// The amount would take the counter over its `max`.
+    Max,
+    /// The amount alone is over `max`, so no window has room for it.
+    OverMax,
+}
+
+impl<'a> PendingCharges<'a> {
+    pub(crate) fn new(
+        state: &'a State,
+        grant: &'a Grant,
+        t: Micros,
+        kept: Vec<QuotaReservation>,
+    ) -> Self {
+        Self {
+            state,
+            grant,
+            t,
+            added: BTreeMap::new(),
+            kept,
+        }
+    }
+
+    /// Reserves all charges of one call. On failure it reserves none, and returns the failing
+    /// limit.
+    pub(crate) fn reserve<'r>(
+        &mut self,
+        charges: impl Iterator<Item = (Charge, &'r LimitRow)>,
+    ) -> Result<CallReservations, ExceededLimit> {
+        let mut held = CallReservations::default();
+        for (charge, limit) in charges {
+            if let Err(why) = self.reserve_one(charge, limit, &mut held) {
+                self.undo(held);
+                return Err(ExceededLimit {
+                    row: charge.limit,
+                    why,
+                });
+            }
+        }
+        Ok(held)
+    }
+
+    fn reserve_one(
+        &mut self,
+        charge: Charge,
+        limit: &LimitRow,
+        held: &mut CallReservations,
+    ) -> Result<(), LimitFailure> {
+        let amount = charge.amount.filter(|amount| *amount <= limits::AMOUNT_MAX);
+        let amount = amount.ok_or(LimitFailure::Amount)?;
+        let key = self.key(limit);
+        let kept = self.take_kept(&key, amount);
+        let paid = kept.as_ref().map_or(0, |hold| hold.amount);
+        held.kept.extend(kept);
+        if paid == amount && paid > 0 {
+            return Ok(());
+        }
+        let amount = amount.saturating_sub(paid);
+        let added = self.added.get(&key).copied().unwrap_or_default();
+        let used = self.state.counters.get(&key).copied().unwrap_or_default();
+        let total = used
+            .checked_add(added)
+            .and_then(|used| used.checked_add(amount));
+        if amount > limit.max {
+            return Err(LimitFailure::OverMax);
+        }
+        if total.is_none_or(|total| total > limit.max) {
+            return Err(LimitFailure::Max);
+        }
+        let added = added.checked_add(amount).ok_or(LimitFailure::Max)?;
+        self.added.insert(key.clone(), added);
+        held.new.push(QuotaReservation { key, amount });
+        Ok(())
+    }
+
+    /// Takes up to `amount` from an earlier round's reservation of this counter, in any window.
+    fn take_kept(&mut self, key: &CounterKey, amount: u64) -> Option<QuotaReservation> {
+        let is_same = |of: &CounterKey| {
+            (of.window, &of.account, &of.counter) == (key.window, &key.account, &key.counter)
+        };
+        let kept = self.kept.iter_mut().filter(|hold| is_same(&hold.key));
+        let hold = kept.max_by_key(|hold| hold.amount)?;
+        let amount = amount.min(hold.amount);
+        hold.amount = hold.amount.saturating_sub(amount);
+        let key = hold.key.clone();
+        (amount > 0).then_some(QuotaReservation { key, amount })
+    }
+
+    fn undo(&mut self, held: CallReservations) {
+        for hold in &held.new {
+            if let Some(added) = self.added.get_mut(&hold.key) {
+                *added = added.saturating_sub(hold.amount);
+            }
+        }
+        self.kept.extend(held.kept);
+    }
+
+    fn key(&self, limit: &LimitRow) -> CounterKey {
+        let account = match limit.scope {
+            Scope::Grant => Account::Grant(self.grant.id),
+            Scope::Policy => Account::Policy(self.grant.policy.clone().unwrap_or_default()),
+            Scope::Server => Account::Server(self.grant.server),
+            Scope::Owner => self.state.account_of(self.grant),
+        };
+        let span = windows::span(limit.window, self.t);
+        CounterKey {
+            end: span.end,
+            start: span.start,
+            window: limit.window,
+            account,
+            counter: limit.counter.clone(),
+        }
+    }
+
+    /// The amount to add to each counter. Zero amounts are left out, so that they create no
+    /// counter.
+    pub(crate) fn into_added(self) -> impl Iterator<Item = (CounterKey, u64)> {
+        self.added.into_iter().filter(|(_, amount)| *amount > 0)
+    }
+
+    /// The number of counters that charging this tally would create.
+    pub(crate) fn new_counters(&self) -> usize {
+        let new = |(key, amount): &(&CounterKey, &u64)| {
+            **amount > 0 && !self.state.counters.contains_key(key)
+        };
+        self.added.iter().filter(new).count()
+    }
+}
+
+impl State {
+    /// Each limit of a grant's policy, with what its counter has used at this time.
+    pub fn usage<'s>(
+        &'s self,
+        grant: &'s Grant,
+        now: Micros,
+    ) -> impl Iterator<Item = (&'s LimitRow, u64)> {
+        let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
+        let tally = PendingCharges::new(self, grant, now, Vec::new());
+        policy
+            .into_iter()
+            .flat_map(|policy| &policy.limits)
+            .map(move |limit| {
+                (
+                    limit,
+                    self.counters.get(&tally.key(limit)).copied().unwrap_or(0),
+                )
+            })
+    }
+
+    /// Adds a tally's reservations to the counters.
+    pub(crate) fn charge(&mut self, entry: &mut Entry, added: Vec<(CounterKey, u64)>) {
+        for (key, amount) in added {
+            entry.touch(Row::Counter(key.clone()));
+            let used = self.counters.entry(key).or_default();
+            *used = used
+                .checked_add(amount)
+                .expect("the tally kept it within `max`");
+        }
+    }
+
+    /// Refunds reservations to the windows that were charged, never below zero. A window whose
+    /// counter has been deleted gets nothing. Returns the refunds to record.
+    pub(crate) fn refund(
+        &mut self,
+        entry: &mut Entry,
+        held: Vec<QuotaReservation>,
+    ) -> Vec<QuotaReservation> {
+        let mut refunds = Vec::new();
+        for hold in held {
+            let Some(used) = self.counters.get_mut(&hold.key) else {
+                // The window has expired and its counter is gone, but the refund is still recorded.
+                refunds.extend((self.version() >= GARBAGE_COLLECTION).then_some(hold));
+                continue;
+            };
+            let amount = hold.amount.min(*used);
+            *used = used.saturating_sub(amount);
+            if planted::is(Bug::RefundTwice) {
+                *used = used.saturating_sub(amount);
+            }
+            entry.touch(Row::Counter(hold.key.clone()));
+            refunds.push(QuotaReservation {
+                key: hold.key,
+                amount,
+            });
+        }
+        refunds
+    }
+
+    /// Imports quota usage from another cluster. No counter decreases, so it is safe to repeat.
+    pub(crate) fn counters_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        counters: Vec<Counter>,
+    ) -> CommandResult {
+        if let Err(rejection) = check(actor, &counters) {
+            return CommandResult::Rejected(rejection);
+        }
+        let new = |counter: &&Counter| !self.counters.contains_key(&counter.key);
+        let new = counters.iter().filter(new).count();
+        if self.counters.len().saturating_add(new) > limits::COUNTERS {
+            return CommandResult::Full(Bound::Counters);
+        }
+        let first = self.next_index(entry);
+        let count = u64::try_from(counters.len()).unwrap_or(u64::MAX);
+        let side = |count: usize| describe::single("counters", format!("{count}"));
+        let (old, mut raised) = (side(self.counters.len()), 0_usize);
+        for Counter { key, used } in counters {
+            entry.touch(Row::Counter(key.clone()));
+            let now = self.counters.entry(key).or_default();
+            raised = raised.saturating_add(usize::from(used > *now));
+            *now = used.max(*now);
+        }
+        let mut fields = (old, side(self.counters.len()));
+        fields.1.push(("raised", format!("{raised}")));
+        let name = format!("{count} counters");
+        self.described_record(entry, (actor, "counters_put"), ("log", &name), &fields);
+        self.recorded_since(entry, first)
+    }
+
+    /// Removes a bounded number of counters whose window has ended. Nothing is charged to them any
+    /// more, and each open call stores the amounts that it would refund.
+    pub(crate) fn forget_counters(&mut self, entry: &mut Entry) {
+        for _ in 0..limits::FORGET_COUNTERS {
+            let oldest = self.counters.first_entry();
+            let Some(over) = oldest.filter(|oldest| oldest.key().end <= entry.t) else {
+                return;
+            };
+            entry.touch(Row::Counter(over.key().clone()));
+            over.remove();
+        }
+    }
+
+    /// Like `forget_counters`, but an hour after the window ends, as clusters before
+    /// `GARBAGE_COLLECTION` do.
+    pub(crate) fn prune_counters(&mut self, entry: &mut Entry) {
+        for _ in 0..limits::PRUNE_COUNTERS {
+            let Some(oldest) = self.counters.first_entry() else {
+                return;
+            };
+            if oldest.key().end.0.saturating_add(limits::COUNTER_KEEP_US) > entry.t.0 {
+                return;
+            }
+            entry.touch(Row::Counter(oldest.key().clone()));
+            oldest.remove();
+        }
+    }
+}
+
+fn check(actor: &str, counters: &[Counter]) -> Result<(), Rejection> {
+    too_large("actor", actor.len(), limits::NAME_BYTES)?;
+    too_large("counters", counters.len(), limits::COUNTERS_PUT)?;
+    for Counter { key, used } in counters {
+        too_large("counter", key.counter.len(), limits::COUNTER_BYTES)?;
+        let name = match &key.account {
+            Account::Policy(name) | Account::Owner(name) => name.len(),
+            Account::Grant(_) | Account::Server(_) | Account::Ownerless(_) => 0,
+        };
+        too_large("account", name, limits::NAME_BYTES)?;
+        if *used > limits::AMOUNT_MAX {
+            return Err(Rejection::Max);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! Records which tool started a task, and under which policy, because its result may be fetched
+//! days later from any node.
+
+use alloc::string::String;
+
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::entry::Entry;
+use crate::command::{GrantId, Handle, PolicyDigest, TaskOrigin};
+use crate::dispatch::tools::ToolTables;
+use crate::effects::CommandResult;
+use crate::rows::Row;
+use crate::rows::tools::{TaskPolicy, ToolRow};
+use crate::{State, limits};
+
+impl ToolTables {
+    pub(crate) fn insert_task(&mut self, origin: TaskOrigin) -> ToolRow {
+        let (grant, handle) = (origin.grant, origin.handle);
+        self.tasks.insert((grant, handle), origin);
+        ToolRow::Task(grant, handle)
+    }
+
+    pub(crate) fn insert_task_policy(&mut self, policy: TaskPolicy) -> ToolRow {
+        let digest = policy.digest;
+        self.task_policies.insert(digest, policy);
+        ToolRow::TaskPolicy(digest)
+    }
+
+    /// Removes the oldest texts until there is room for one more.
+    fn make_room_for_policy(&mut self, entry: &mut Entry) {
+        loop {
+            let all = self.task_policies.values();
+            let bytes: usize = all.clone().map(|policy| policy.text.len()).sum();
+            let is_full = all.len() >= limits::POLICIES || bytes > limits::TASK_POLICIES_BYTES;
+            let oldest = all.min_by_key(|policy| policy.kept).filter(|_| is_full);
+            let Some(digest) = oldest.map(|policy| policy.digest) else {
+                return;
+            };
+            self.task_policies.remove(&digest);
+            entry.touch(Row::Tools(ToolRow::TaskPolicy(digest)));
+        }
+    }
+}
+
+impl State {
+    /// The tool and policy that started a task; `None` if that call had no filtering rules or
+    /// labels.
+    #[must_use]
+    pub fn task_origin(&self, grant: GrantId, handle: Handle) -> Option<&TaskOrigin> {
+        self.tools.tasks.get(&(grant, handle))
+    }
+
+    /// The text of a policy under which tasks were started, unless it was evicted.
+    #[must_use]
+    pub fn task_policy(&self, digest: &PolicyDigest) -> Option<&str> {
+        Some(&self.tools.task_policies.get(digest)?.text)
+    }
+
+    /// Stores a task's origin and assigns its handle to the grant in one step, so that the task is
+    /// never without its filtering rules.
+    pub(crate) fn task_put(
+        &mut self,
+        entry: &mut Entry,
+        origin: TaskOrigin,
+        text: Option<String>,
+    ) -> CommandStepResult {
+        within(
+            "tool",
+            origin.tool.as_ref().map_or(0, String::len),
+            limits::TOOL_NAME_BYTES,
+        )?;
+        if self.task_policy(&origin.policy).is_none() {
+            let text = text.ok_or(CommandResult::Stale)?;
+            within("text", text.len(), limits::POLICY_BYTES)?;
+            self.tools.make_room_for_policy(entry);
+            let policy = TaskPolicy {
+                digest: origin.policy,
+                text,
+                kept: entry.t,
+            };
+            entry.touch(Row::Tools(self.tools.insert_task_policy(policy)));
+        }
+        applied(self.handles_put(entry, origin.grant, [origin.handle].into()))?;
+        entry.touch(Row::Tools(self.tools.insert_task(origin)));
+        Ok(DONE)
+    }
+
+    pub(crate) fn forget_task(&mut self, entry: &mut Entry, grant: GrantId, handle: Handle) {
+        if self.tools.tasks.remove(&(grant, handle)).is_some() {
+            entry.touch(Row::Tools(ToolRow::Task(grant, handle)));
+        }
+    }
+}

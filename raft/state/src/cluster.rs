@@ -1,0 +1,7 @@
+//! The cluster: its creation, members, versions and duplicate batches.
+
+pub(crate) mod dedup;
+pub(crate) mod genesis;
+pub(crate) mod joins;
+pub(crate) mod members;
+pub(crate) mod nodes;

@@ -1,0 +1,158 @@
+//! Cluster membership, the leader and the audit log's signing key. Each change writes an audit
+//! record.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use tollbook_audit::Record;
+use tollbook_audit::record::{ConfigRecord, KeyRecord, Member, NodeRecord};
+
+use super::genesis::{line, too_large};
+use crate::audit::entry::{BatchProposer, Entry};
+use crate::effects::{CommandResult, Rejection};
+use crate::rows::{LeaderTerm, MemberRole, Membership, Row};
+use crate::{State, limits};
+
+impl State {
+    pub(crate) fn membership(&mut self, entry: &mut Entry, members: &Membership) {
+        // A joint configuration and the uniform one that follows it may have the same nodes.
+        if self.cluster.members == *members {
+            return;
+        }
+        self.remember_removed(entry, members);
+        self.cluster.members = members.clone();
+        entry.touch(Row::Cluster);
+        entry.changed.members = true;
+        if self.head.is_none() {
+            return;
+        }
+        let named: Vec<Member<'_>> = members
+            .nodes
+            .iter()
+            .map(|member| Member {
+                node: member.node,
+                role: match member.role {
+                    MemberRole::Learner => "learner",
+                    MemberRole::Voter => "voter",
+                },
+                key: &member.key,
+            })
+            .collect();
+        let record = Record::Config(ConfigRecord {
+            epoch: self.begin_epoch(entry),
+            members: &named,
+        });
+        self.write(entry, None, &record);
+    }
+
+    /// Remembers the IDs of removed members. IDs are never reused, so these nodes cannot return.
+    fn remember_removed(&mut self, entry: &mut Entry, members: &Membership) {
+        let cluster = &mut self.cluster;
+        let gone = cluster.members.nodes.iter().map(|member| member.node);
+        for node in gone.filter(|node| !members.nodes.iter().any(|member| member.node == *node)) {
+            cluster.removed.insert(node);
+            // Peers ignore a removed node, so its start count is no longer needed.
+            if self.starts.remove(&node).is_some() {
+                entry.touch(Row::Start(node));
+            }
+        }
+        for member in &members.nodes {
+            cluster.removed.remove(&member.node);
+            cluster.highest = cluster.highest.max(member.node);
+        }
+        while cluster.removed.len() > limits::REMOVED {
+            let lowest = cluster.removed.pop_first().unwrap_or_default();
+            cluster.removed_below = lowest.saturating_add(1);
+        }
+    }
+
+    /// Starts a new epoch. Earlier records stay in the old epoch's frames, so the record that
+    /// explains the new epoch is its first.
+    fn begin_epoch(&mut self, entry: &mut Entry) -> u32 {
+        self.close_frames(entry);
+        self.meta.epoch = self.meta.epoch.saturating_add(1);
+        self.meta.epoch
+    }
+
+    /// Records a change of leader. Called for a blank entry, which is a new leader's first.
+    pub(crate) fn lead(&mut self, entry: &mut Entry) {
+        let lead = Some(LeaderTerm {
+            term: entry.meta.term,
+            node: entry.meta.node,
+        });
+        if self.cluster.lead >= lead {
+            return;
+        }
+        self.cluster.lead = lead;
+        entry.touch(Row::Cluster);
+        if self.head.is_some() {
+            let record = Record::Node(NodeRecord {
+                event: "lead",
+                term: Some(entry.meta.term),
+                ..NodeRecord::default()
+            });
+            self.write(entry, None, &record);
+        }
+    }
+
+    pub(crate) fn recover(
+        &mut self,
+        entry: &mut Entry,
+        by: BatchProposer,
+        actor: &str,
+        reason: &str,
+    ) -> CommandResult {
+        let checked = too_large("actor", actor.len(), limits::NAME_BYTES)
+            .and_then(|()| too_large("reason", reason.len(), limits::NAME_BYTES))
+            .and_then(|()| line(reason));
+        if let Err(rejection) = checked {
+            return CommandResult::Rejected(rejection);
+        }
+        let epoch = self.begin_epoch(entry);
+        let first = self.next_index(entry);
+        let record = Record::Node(NodeRecord {
+            event: "recovered",
+            boot: Some(by.boot),
+            epoch: Some(epoch),
+            ..NodeRecord::default()
+        });
+        self.write(entry, None, &record);
+        self.admin_event(entry, actor, "recover", reason);
+        self.recorded_since(entry, first)
+    }
+
+    /// The same key again changes nothing.
+    pub(crate) fn key_change(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        log_key: String,
+    ) -> CommandResult {
+        if let Err(rejection) = check_key(actor, &log_key) {
+            return CommandResult::Rejected(rejection);
+        }
+        let former = self.cluster.log_key.clone().unwrap_or_default();
+        if former == log_key {
+            let first = self.next_index(entry);
+            return CommandResult::Recorded { first, count: 0 };
+        }
+        let epoch = self.begin_epoch(entry);
+        let record = Record::Key(KeyRecord {
+            epoch,
+            actor,
+            former: &former,
+            log_key: &log_key,
+        });
+        let first = self.write(entry, None, &record);
+        self.cluster.log_key = Some(log_key);
+        entry.touch(Row::Cluster);
+        entry.changed.log_key = true;
+        CommandResult::Recorded { first, count: 1 }
+    }
+}
+
+fn check_key(actor: &str, log_key: &str) -> Result<(), Rejection> {
+    too_large("actor", actor.len(), limits::NAME_BYTES)?;
+    too_large("log_key", log_key.len(), limits::GENESIS_TEXT_BYTES)?;
+    line(log_key)
+}

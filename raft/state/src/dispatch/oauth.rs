@@ -1,0 +1,132 @@
+//! Tables and command dispatch for single sign-on and upstream OAuth.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::State;
+use crate::audit::entry::Entry;
+use crate::codec::{CodecError, decode, encode};
+use crate::command::{
+    AuthorizationCode, Connector, CredentialId, GrantId, Micros, OAuthCommand, ServerId, SignInId,
+    SsoUser,
+};
+use crate::effects::CommandResult;
+use crate::rows::oauth::{self as rows, OAuthRow, RenewalLease, SignIn, SignInRules};
+use crate::users::names::UserKey;
+use crate::users::sso_users;
+
+/// The actor name in records of the gateway's own actions.
+pub const GATEWAY_ACTOR: &str = "tollbook";
+
+/// The stored rows and their indexes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct OAuthTables {
+    pub(crate) rules: Option<SignInRules>,
+    /// By key, then by the name as spelled.
+    pub(crate) sso_users: BTreeMap<(UserKey, String), SsoUser>,
+    pub(crate) groups_bytes: usize,
+    pub(crate) codes: BTreeMap<SignInId, AuthorizationCode>,
+    pub(crate) sign_ins: BTreeMap<SignInId, SignIn>,
+    pub(crate) by_grant: BTreeSet<(GrantId, SignInId)>,
+    /// Authorization codes and sign-ins, ordered by expiry.
+    pub(crate) by_end: BTreeSet<(Micros, SignInId)>,
+    pub(crate) connectors: BTreeMap<ServerId, Connector>,
+    pub(crate) leases: BTreeMap<CredentialId, RenewalLease>,
+}
+
+impl OAuthTables {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = OAuthRow> {
+        // Sort the names bytewise, because the state's digest depends on the order of rows.
+        let sso_users: BTreeSet<&String> = self.sso_users.keys().map(|(_, name)| name).collect();
+        self.rules
+            .iter()
+            .map(|_| OAuthRow::Rules)
+            .chain(sso_users.into_iter().cloned().map(OAuthRow::SsoUser))
+            .chain(self.codes.keys().copied().map(OAuthRow::Code))
+            .chain(self.sign_ins.keys().copied().map(OAuthRow::SignIn))
+            .chain(self.connectors.keys().copied().map(OAuthRow::Connector))
+            .chain(self.leases.keys().copied().map(OAuthRow::Lease))
+    }
+
+    pub(crate) fn value(&self, row: &OAuthRow) -> Option<Vec<u8>> {
+        match row {
+            OAuthRow::Code(id) => self.codes.get(id).map(encode),
+            OAuthRow::Connector(server) => self.connectors.get(server).map(encode),
+            OAuthRow::Lease(id) => self.leases.get(id).map(encode),
+            OAuthRow::SsoUser(owner) => self.sso_users.get(&sso_users::key(owner)).map(encode),
+            OAuthRow::Rules => self.rules.as_ref().map(encode),
+            OAuthRow::SignIn(id) => self.sign_ins.get(id).map(encode),
+        }
+    }
+
+    /// Loads one row and returns its identity; `None` if the key belongs to none of these tables.
+    pub(crate) fn load(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<Option<OAuthRow>, CodecError> {
+        Ok(Some(match key.first().copied() {
+            Some(rows::CODE) => self.insert_code(decode(value)?),
+            Some(rows::CONNECTOR) => self.insert_connector(decode(value)?),
+            Some(rows::LEASE) => self.insert_lease(decode(value)?),
+            Some(rows::SSO_USER) => self.insert_sso_user(decode(value)?),
+            Some(rows::RULES) => {
+                self.rules = Some(decode(value)?);
+                OAuthRow::Rules
+            }
+            Some(rows::SIGN_IN) => self.insert_sign_in(decode(value)?),
+            Some(_) | None => return Ok(None),
+        }))
+    }
+}
+
+impl State {
+    pub(crate) fn oauth_command(
+        &mut self,
+        entry: &mut Entry,
+        command: OAuthCommand,
+    ) -> CommandResult {
+        let (Ok(result) | Err(result)) = match command {
+            OAuthCommand::RulesPut { actor, text } => self.rules_put(entry, &actor, text),
+            OAuthCommand::SsoUserPut(put) => self.sso_user_put(entry, put),
+            OAuthCommand::SsoUserRestore(sso_user) => self.sso_user_restore(entry, &sso_user),
+            OAuthCommand::OwnerAllow { actor, owner } => self.owner_allow(entry, &actor, &owner),
+            OAuthCommand::CodePut(code) => self.code_put(entry, code),
+            OAuthCommand::Redeem {
+                id,
+                proof,
+                grant,
+                terms,
+            } => self.redeem(entry, id, proof, grant, terms),
+            OAuthCommand::Refresh {
+                id,
+                presented,
+                terms,
+            } => self.refresh(entry, id, presented, terms),
+            OAuthCommand::End { actor, id, why } => Ok(self.end_sign_in(entry, &actor, id, why)),
+            OAuthCommand::ConnectorPut {
+                actor,
+                connector,
+                credentials,
+            } => self.connector_put(entry, &actor, connector, credentials),
+            OAuthCommand::ConnectorRemove { actor, server } => {
+                Ok(self.connector_remove(entry, &actor, server))
+            }
+            OAuthCommand::Connect {
+                server,
+                connector,
+                tokens,
+            } => self.connect(entry, server, connector, tokens),
+            OAuthCommand::Lease(of) => self.lease_put(entry, of),
+            OAuthCommand::Renewed { tokens, groups } => self.renewed(entry, tokens, groups),
+            OAuthCommand::RenewalFailed {
+                of,
+                lease,
+                unanswered,
+            } => self.renewal_failed(entry, of, lease, unanswered),
+            OAuthCommand::SignedOut(of) => self.signed_out(entry, of),
+        };
+        result
+    }
+}

@@ -1,0 +1,295 @@
+//! Creates, updates, rotates and permanently revokes grants.
+
+use tollbook_audit::Record;
+use tollbook_audit::record::AdminRecord;
+
+use crate::audit::describe::{self, BeforeAndAfter, DescribedFields};
+use crate::audit::entry::Entry;
+use crate::audit::text;
+use crate::cluster::genesis::too_large;
+use crate::command::{
+    GARBAGE_COLLECTION, GRANT_PARTS, GrantId, GrantPut, GrantRotate, ServerId, SignInEnd,
+};
+use crate::effects::{Bound, CommandResult, Rejection};
+use crate::rows::{FormerToken, Grant, Row};
+use crate::{State, limits};
+
+/// The content of an `admin` record.
+pub(crate) struct AdminChange<'a> {
+    pub(crate) actor: &'a str,
+    pub(crate) action: &'a str,
+    pub(crate) target: &'a str,
+    pub(crate) name: &'a str,
+    pub(crate) revision: u64,
+    pub(crate) before: Option<[u8; 32]>,
+    pub(crate) after: Option<[u8; 32]>,
+}
+
+impl State {
+    /// The unrevoked grants whose names sort after `name`, ordered by name.
+    pub fn grants_after(&self, name: &str) -> impl Iterator<Item = &Grant> {
+        let later = self.grant_labels.range::<str, _>((
+            core::ops::Bound::Excluded(name),
+            core::ops::Bound::Unbounded,
+        ));
+        later.filter_map(|(_, id)| self.grants.get(id))
+    }
+
+    pub(crate) fn grant_put(&mut self, entry: &mut Entry, put: GrantPut) -> CommandResult {
+        if let Err(rejection) = check(&put) {
+            return CommandResult::Rejected(rejection);
+        }
+        let known = put
+            .policy
+            .as_ref()
+            .is_none_or(|name| self.policies.contains_key(name));
+        let is_for_all = put.server == ServerId::ALL && put.policy.is_none();
+        let has_server =
+            self.servers.contains_key(&put.server) || (is_for_all && self.version() >= GRANT_PARTS);
+        if !known || !has_server {
+            return CommandResult::NotFound;
+        }
+        if self.version() >= GARBAGE_COLLECTION
+            && self.grants.len() >= limits::GRANTS
+            && !self.grants.contains_key(&put.grant)
+        {
+            self.forget_grants(entry, entry.t, 1);
+        }
+        let old = self.grants.get(&put.grant);
+        let revision = old.map_or(0, |grant| grant.revision);
+        let revoked = old.is_some_and(|grant| grant.revoked_at.is_some());
+        // Revocation is final: a revoked token must never become valid again.
+        if revoked || put.expected != revision || self.breaks_parts(&put) {
+            return CommandResult::Conflict { revision };
+        }
+        let holder = self.grant_labels.get(&put.label);
+        if let Some(grant) = holder.filter(|id| **id != put.grant).copied() {
+            return CommandResult::LabelTaken { grant };
+        }
+        if old.is_none() && self.grants.len() >= limits::GRANTS {
+            return CommandResult::Full(Bound::Grants);
+        }
+        let created = old.map_or(entry.t, |grant| grant.created);
+        let same_token = old.filter(|grant| grant.token == put.token);
+        let mut grant = Grant {
+            id: put.grant,
+            label: put.label,
+            owner: put.owner,
+            server: put.server,
+            policy: put.policy,
+            token: put.token,
+            former: same_token.and_then(|grant| grant.former),
+            not_before: put.not_before,
+            expires: put.expires,
+            created,
+            revoked_at: None,
+            revision,
+        };
+        if old == Some(&grant) {
+            return CommandResult::Put {
+                revision,
+                changed: false,
+            };
+        }
+        grant.revision = revision.saturating_add(1);
+        self.grant_change(entry, &put.actor, "grant_put", grant)
+    }
+
+    /// Safe to repeat: a grant that already has this token is unchanged.
+    pub(crate) fn grant_rotate(
+        &mut self,
+        entry: &mut Entry,
+        rotate: &GrantRotate,
+    ) -> CommandResult {
+        if let Err(rejection) = too_large("actor", rotate.actor.len(), limits::NAME_BYTES) {
+            return CommandResult::Rejected(rejection);
+        }
+        let latest = entry.t.0.saturating_add(limits::TOKEN_OVERLAP_US);
+        if rotate.overlap_until.0 > latest {
+            return CommandResult::Rejected(Rejection::Expires);
+        }
+        let Some(old) = self.grants.get(&rotate.grant) else {
+            return CommandResult::NotFound;
+        };
+        let revision = old.revision;
+        if old.revoked_at.is_some() || old.is_part() {
+            return CommandResult::Conflict { revision };
+        }
+        if old.token == rotate.token {
+            return CommandResult::Put {
+                revision,
+                changed: false,
+            };
+        }
+        if rotate.expected.is_some_and(|expected| expected != revision) {
+            return CommandResult::Conflict { revision };
+        }
+        let mut grant = old.clone();
+        let former = FormerToken {
+            token: grant.token,
+            until: rotate.overlap_until,
+        };
+        // This invalidates any earlier former token, so at most two tokens are valid at once.
+        grant.former = (entry.t < former.until).then_some(former);
+        grant.token = rotate.token;
+        grant.revision = revision.saturating_add(1);
+        self.grant_change(entry, &rotate.actor, "grant_rotate", grant)
+    }
+
+    /// Safe to repeat: a grant that is revoked stays as it is.
+    pub(crate) fn grant_revoke(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        id: GrantId,
+        expected: Option<u64>,
+    ) -> CommandResult {
+        let Some(old) = self.grants.get(&id) else {
+            return CommandResult::NotFound;
+        };
+        if old.revoked_at.is_some() {
+            return CommandResult::Put {
+                revision: old.revision,
+                changed: false,
+            };
+        }
+        let revision = old.revision;
+        if expected.is_some_and(|expected| expected != revision) {
+            return CommandResult::Conflict { revision };
+        }
+        let mut grant = old.clone();
+        grant.former = None;
+        grant.revoked_at = Some(entry.t);
+        grant.revision = grant.revision.saturating_add(1);
+        let revoked = self.grant_change(entry, actor, "grant_revoke", grant);
+        self.end_sign_ins(entry, actor, id, SignInEnd::Asked);
+        revoked
+    }
+
+    pub(crate) fn grant_change(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        action: &str,
+        grant: Grant,
+    ) -> CommandResult {
+        self.grant_change_from(entry, (actor, action), self.grant_fields(&grant.id), grant)
+    }
+
+    /// `old` has the grant's fields before the change.
+    pub(crate) fn grant_change_from(
+        &mut self,
+        entry: &mut Entry,
+        (actor, action): (&str, &str),
+        old: DescribedFields,
+        grant: Grant,
+    ) -> CommandResult {
+        let (id, revision, name) = (grant.id, grant.revision, grant.label.clone());
+        let row = Row::Grant(id);
+        let before = self.row_digest(&row);
+        if let Some(old) = self.grants.get(&id) {
+            self.grant_labels.remove(&old.label);
+            if let Some(end) = old.end() {
+                self.ended.remove(&(end, id));
+            }
+        }
+        self.ended.extend(grant.end().map(|end| (end, id)));
+        if grant.revoked_at.is_none() {
+            self.grant_labels.insert(grant.label.clone(), id);
+        }
+        let is_active = grant.revoked_at.is_none();
+        let former = self.grants.insert(id, grant);
+        if is_active {
+            self.register_grant(entry, id);
+        }
+        self.void_outdated_requests(entry, Some(id));
+        let after = self.row_digest(&row);
+        if entry.dirty.insert(row) {
+            entry.changed.grants.push(id);
+        }
+        let (target, name) = (&text::grant(&id), &name);
+        self.described_change(
+            entry,
+            &(old, self.grant_fields(&id)),
+            &AdminChange {
+                actor,
+                action,
+                target,
+                name,
+                revision,
+                before,
+                after,
+            },
+        );
+        if let Some(former) = former.filter(|_| self.has_parts(&id)) {
+            self.update_parts(entry, actor, &former);
+        }
+        CommandResult::Put {
+            revision,
+            changed: true,
+        }
+    }
+
+    pub(crate) fn change(&mut self, entry: &mut Entry, change: &AdminChange<'_>) {
+        self.described_change(entry, &BeforeAndAfter::default(), change);
+    }
+
+    /// Records a change with the object's fields before and after it.
+    pub(crate) fn described_change(
+        &self,
+        entry: &mut Entry,
+        fields: &BeforeAndAfter,
+        change: &AdminChange<'_>,
+    ) {
+        let fields = self.describes_changes().then(|| describe::compare(fields));
+        let AdminChange {
+            actor,
+            action,
+            target,
+            name,
+            revision,
+            before,
+            after,
+        } = *change;
+        let before = text::hex_option(before.as_ref());
+        let after = text::hex_option(after.as_ref());
+        let record = Record::Admin(AdminRecord {
+            actor,
+            action,
+            target,
+            name,
+            revision,
+            before: before.as_deref(),
+            after: after.as_deref(),
+            fields: fields.as_deref().unwrap_or_default(),
+        });
+        self.write(entry, None, &record);
+    }
+
+    /// Records an administrator's action that changes no object.
+    pub(crate) fn admin_event(&mut self, entry: &mut Entry, actor: &str, action: &str, name: &str) {
+        let (target, revision, before, after) = ("log", 0, None, None);
+        self.change(
+            entry,
+            &AdminChange {
+                actor,
+                action,
+                target,
+                name,
+                revision,
+                before,
+                after,
+            },
+        );
+    }
+}
+
+fn check(put: &GrantPut) -> Result<(), Rejection> {
+    too_large("actor", put.actor.len(), limits::NAME_BYTES)?;
+    too_large("label", put.label.len(), limits::NAME_BYTES)?;
+    too_large(
+        "owner",
+        put.owner.as_ref().map_or(0, |text| text.len()),
+        limits::NAME_BYTES,
+    )
+}

@@ -1,0 +1,435 @@
+//! Grants that cover several servers.
+//!
+//! Each server is a *part*: an ordinary grant with its own policy, counters and records. A grant
+//! with a token is its own first part, and its further parts are named `GRANT/PREFIX`. The parts of
+//! an SSO grant for all servers are the grants that its user has for each server.
+
+use alloc::borrow::Cow;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use tollbook_audit::hex;
+
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::destinations::UNCHANGED;
+use crate::audit::entry::Entry;
+use crate::audit::{describe, text};
+use crate::command::{GrantId, GrantPut, NewPart, PartCommand, ServerId, TokenHash};
+use crate::effects::{Bound, CommandResult, Unauthorised};
+use crate::rows::{Grant, Row};
+use crate::{GATEWAY_ACTOR, State, limits};
+
+/// The placeholder token hash of a further part. No token hashes to it.
+const PART_TOKEN: TokenHash = TokenHash(*b"tollbook: part of another grant\0");
+const PREFIX_BYTES_MAX: usize = 16;
+
+/// The parts of one grant. A removed part stays for its calls in flight, and after its deletion for
+/// as long as its calls can be erased.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct GrantParts {
+    pub(crate) grant: GrantId,
+    /// Ordered by prefix.
+    parts: Vec<(String, GrantId)>,
+}
+
+/// The rows, and an index of them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PartTables {
+    pub(crate) rows: BTreeMap<GrantId, GrantParts>,
+    parent_of: BTreeMap<GrantId, GrantId>,
+}
+
+impl PartTables {
+    pub(crate) fn insert(&mut self, row: GrantParts) -> Row {
+        let grant = row.grant;
+        self.remove(&grant);
+        let others = row.parts.iter().filter(|(_, part)| *part != grant);
+        self.parent_of
+            .extend(others.map(|(_, part)| (*part, grant)));
+        self.rows.insert(grant, row);
+        Row::Parts(grant)
+    }
+
+    fn remove(&mut self, grant: &GrantId) -> Option<GrantParts> {
+        let old = self.rows.remove(grant)?;
+        for (_, part) in &old.parts {
+            self.parent_of.remove(part);
+        }
+        Some(old)
+    }
+}
+
+/// Whether a text is a valid prefix: `[a-z][a-z0-9-]{0,15}`, except `tools`, which is reserved for
+/// tool search.
+#[must_use]
+pub fn is_prefix(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    text.starts_with(|first: char| first.is_ascii_lowercase())
+        && text.len() <= PREFIX_BYTES_MAX
+        && text.bytes().all(is_allowed)
+        && text != "tools"
+}
+
+/// The prefix of a server of this name, unless another is chosen.
+#[must_use]
+pub fn default_prefix(name: &str) -> Cow<'_, str> {
+    if is_prefix(name) {
+        return name.into();
+    }
+    let words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    let mut prefix = words.join("-").to_ascii_lowercase();
+    if !prefix.starts_with(|first: char| first.is_ascii_lowercase()) || prefix == "tools" {
+        prefix.insert_str(0, "server-");
+    }
+    prefix.truncate(PREFIX_BYTES_MAX);
+    String::from(prefix.trim_end_matches('-')).into()
+}
+
+impl Grant {
+    /// Whether this is a further part of a grant with a token, and so has no token of its own.
+    #[must_use]
+    pub fn is_part(&self) -> bool {
+        self.token == PART_TOKEN
+    }
+
+    /// Whether this grant has a token of its own.
+    #[must_use]
+    pub fn has_token(&self) -> bool {
+        !self.is_part() && !self.is_of_sign_ins()
+    }
+}
+
+impl State {
+    /// The grant that has this one as a further part.
+    #[must_use]
+    pub fn parent_of(&self, part: &GrantId) -> Option<&Grant> {
+        self.grant(self.parts.parent_of.get(part)?)
+    }
+
+    /// The grant whose token authenticates calls under `grant`: its parent for a part, or else
+    /// itself.
+    #[must_use]
+    pub fn token_holder<'s>(&'s self, grant: &'s Grant) -> &'s Grant {
+        let parent = grant.is_part().then(|| self.parent_of(&grant.id));
+        parent.flatten().unwrap_or(grant)
+    }
+
+    /// A grant's servers, ordered by prefix, each as its prefix and its part. Those of a revoked
+    /// grant are the ones that it had until then.
+    pub fn parts_of<'s>(
+        &'s self,
+        grant: &'s Grant,
+    ) -> impl Iterator<Item = (Cow<'s, str>, &'s Grant)> {
+        let row = self.parts.rows.get(&grant.id);
+        let server = self.server(&grant.server).filter(|_| row.is_none());
+        let own = server.map(|server| (default_prefix(&server.name), grant));
+        let listed = row.into_iter().flat_map(|row| &row.parts);
+        let listed = listed.filter_map(|(prefix, id)| Some((prefix.into(), self.grant(id)?)));
+        own.into_iter()
+            .chain(listed.filter(|(_, part)| part.revoked_at == grant.revoked_at))
+    }
+
+    /// The active part of a grant that has this prefix.
+    #[must_use]
+    pub fn part_named<'s>(&'s self, grant: &'s Grant, prefix: &str) -> Option<&'s Grant> {
+        let Some(row) = self.parts.rows.get(&grant.id) else {
+            let server = self.server(&grant.server)?;
+            return (default_prefix(&server.name) == prefix).then_some(grant);
+        };
+        let named = row.parts.iter().filter(|(name, _)| name == prefix);
+        let mut named = named.filter_map(|(_, id)| self.grant(id));
+        named.find(|part| part.revoked_at.is_none())
+    }
+
+    /// The IDs in the audit records of a grant with a token: its own, and those of its present and
+    /// former parts.
+    pub fn ids_under(&self, grant: GrantId) -> impl Iterator<Item = GrantId> {
+        let has_token = self.grant(&grant).is_some_and(Grant::has_token);
+        let row = self.parts.rows.get(&grant).filter(|_| has_token);
+        let parts = row
+            .into_iter()
+            .flat_map(|row| &row.parts)
+            .map(|(_, id)| *id);
+        core::iter::once(grant).chain(parts.filter(move |id| *id != grant))
+    }
+
+    fn has_day_keys(&self, grant: GrantId) -> bool {
+        self.days_with_keys(grant).next().is_some()
+    }
+
+    /// Whether a server was ever added to the grant, or removed from it.
+    #[must_use]
+    pub fn has_parts(&self, grant: &GrantId) -> bool {
+        self.parts.rows.contains_key(grant)
+    }
+
+    pub(crate) fn part_command(
+        &mut self,
+        entry: &mut Entry,
+        command: PartCommand,
+    ) -> CommandResult {
+        let (Ok(result) | Err(result)) = match command {
+            PartCommand::Add {
+                actor,
+                grant,
+                owner,
+                part,
+                prefix,
+            } => self.part_add(entry, &actor, (grant, owner.as_deref()), (prefix, part)),
+            PartCommand::Remove {
+                actor,
+                grant,
+                server,
+            } => self.part_remove(entry, &actor, grant, server),
+            PartCommand::SsoServers {
+                owner,
+                rules,
+                grant,
+                parts,
+            } => self.sso_servers(entry, (&owner, rules), grant, parts),
+        };
+        result
+    }
+
+    /// Returns the grant and its parts row, if an administrator can change the grant's servers.
+    fn parts_to_change(&self, id: GrantId) -> Result<(Grant, GrantParts), CommandResult> {
+        let grant = self.grant(&id).ok_or(CommandResult::NotFound)?;
+        if grant.revoked_at.is_some() || !grant.has_token() {
+            return Err(conflict(grant));
+        }
+        let own = || GrantParts {
+            grant: id,
+            parts: self
+                .parts_of(grant)
+                .map(|(name, _)| (name.into(), id))
+                .collect(),
+        };
+        let mut row = self.parts.rows.get(&id).cloned().unwrap_or_else(own);
+        row.parts
+            .retain(|(_, part)| self.grant(part).is_some() || self.has_day_keys(*part));
+        Ok((grant.clone(), row))
+    }
+
+    /// `Conflict`: the grant has that server or prefix already, or another owner.
+    fn part_add(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        (id, owner): (GrantId, Option<&str>),
+        (prefix, new): (String, NewPart),
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        let (grant, mut row) = self.parts_to_change(id)?;
+        let is_own = new.id == id;
+        let others = self.parts_of(&grant).filter(|(_, part)| part.id != new.id);
+        let others: Vec<_> = others.collect();
+        let is_taken =
+            |(name, part): &(Cow<'_, str>, &Grant)| *name == prefix || part.server == new.server;
+        let fits = if is_own {
+            grant.server == new.server
+        } else {
+            self.grant(&new.id).is_none() && !self.parts.parent_of.contains_key(&new.id)
+        };
+        if !fits
+            || !is_prefix(&prefix)
+            || others.iter().any(is_taken)
+            || grant.owner.as_deref() != owner
+        {
+            return Err(conflict(&grant));
+        }
+        let has_policy = new.policy.iter().all(|name| self.policy(name).is_some());
+        if !has_policy || self.server(&new.server).is_none() {
+            return Err(CommandResult::NotFound);
+        }
+        if others.len() >= limits::GRANT_SERVERS || row.parts.len() >= 4 * limits::GRANT_SERVERS {
+            return Err(CommandResult::Full(Bound::GrantServers));
+        }
+        let (label, before) = (
+            format!("{}/{prefix}", grant.label),
+            self.endpoint_fields(&grant),
+        );
+        if !is_own {
+            within("label", label.len(), limits::NAME_BYTES)?;
+            if let Some(holder) = self.grant_by_label(&label) {
+                return Err(CommandResult::LabelTaken { grant: holder.id });
+            }
+            if self.grants.len() >= limits::GRANTS {
+                return Err(CommandResult::Full(Bound::Grants));
+            }
+        }
+        row.parts.retain(|(_, part)| *part != new.id);
+        row.parts.push((prefix, new.id));
+        row.parts.sort();
+        entry.touch(self.parts.insert(row));
+        if is_own {
+            return Ok(self.record_endpoint(entry, actor, &grant, before));
+        }
+        let part = Grant {
+            id: new.id,
+            label,
+            server: new.server,
+            policy: new.policy,
+            token: PART_TOKEN,
+            former: None,
+            created: entry.t,
+            revision: 1,
+            ..grant
+        };
+        Ok(self.grant_change(entry, actor, "grant_put", part))
+    }
+
+    fn part_remove(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        id: GrantId,
+        server: ServerId,
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        let (mut grant, mut row) = self.parts_to_change(id)?;
+        let part = self.parts_of(&grant).find(|(_, one)| one.server == server);
+        let part = part.ok_or(CommandResult::NotFound)?.1.id;
+        if part != id {
+            return Ok(self.grant_revoke(entry, actor, part, None));
+        }
+        // The grant keeps its token, and only stops being a part.
+        row.parts.retain(|(_, part)| *part != id);
+        entry.touch(self.parts.insert(row));
+        (grant.server, grant.policy) = (ServerId::ALL, None);
+        grant.revision = grant.revision.saturating_add(1);
+        Ok(self.grant_change(entry, actor, "grant_put", grant))
+    }
+
+    fn sso_servers(
+        &mut self,
+        entry: &mut Entry,
+        (owner, rules): (&str, u64),
+        new: GrantId,
+        allowed: Vec<NewPart>,
+    ) -> CommandStepResult {
+        within("servers", allowed.len(), limits::GRANT_SERVERS)?;
+        if !self.are_rules(rules) {
+            return Err(CommandResult::Stale);
+        }
+        let id = self.sso_user_grant(entry, owner, ServerId::ALL, new, None)?;
+        let grant = self.grant(&id).ok_or(CommandResult::NotFound)?.clone();
+        let mut ids = Vec::new();
+        for part in allowed {
+            match self.sso_user_grant(entry, owner, part.server, part.id, part.policy) {
+                Ok(id) => ids.push((id, part.server)),
+                Err(
+                    CommandResult::Unauthorised(Unauthorised::Revoked) | CommandResult::NotFound,
+                ) => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+        let old = self.parts.rows.get(&id).map(|row| row.parts.clone());
+        let mut parts = old.clone().unwrap_or_default();
+        parts.retain(|(_, part)| ids.iter().any(|(id, _)| id == part));
+        for (id, server) in ids {
+            if !parts.iter().any(|(_, part)| *part == id) {
+                parts.extend(self.free_prefix(&parts, server).map(|prefix| (prefix, id)));
+            }
+        }
+        parts.sort();
+        if old.as_ref() == Some(&parts) {
+            return Ok(UNCHANGED);
+        }
+        let before = self.endpoint_fields(&grant);
+        entry.touch(self.parts.insert(GrantParts { grant: id, parts }));
+        applied(self.record_endpoint(entry, GATEWAY_ACTOR, &grant, before))?;
+        Ok(DONE)
+    }
+
+    /// Picks an unused prefix. An SSO grant's prefixes are automatic, so on a collision the end of
+    /// the server's ID is appended.
+    fn free_prefix(&self, taken: &[(String, GrantId)], server: ServerId) -> Option<String> {
+        let usual = default_prefix(&self.server(&server)?.name).into_owned();
+        let head = usual.get(..9).unwrap_or(&usual);
+        let other = format!("{head}-{}", hex(server.0.last_chunk::<3>()?));
+        let is_free = |prefix: &String| taken.iter().all(|(name, _)| name != prefix);
+        [usual, other].into_iter().find(is_free)
+    }
+
+    fn endpoint_fields(&self, grant: &Grant) -> describe::DescribedFields {
+        let prefixes: Vec<_> = self.parts_of(grant).map(|(prefix, _)| prefix).collect();
+        describe::single("prefixes", prefixes.join(", "))
+    }
+
+    fn record_endpoint(
+        &self,
+        entry: &mut Entry,
+        actor: &str,
+        grant: &Grant,
+        before: describe::DescribedFields,
+    ) -> CommandResult {
+        let (fields, target) = (
+            (before, self.endpoint_fields(grant)),
+            text::grant(&grant.id),
+        );
+        self.described_record(
+            entry,
+            (actor, "endpoint_set"),
+            (&target, &grant.label),
+            &fields,
+        )
+    }
+
+    /// Whether `put` would separate a part from its grant. Of a part only the policy can change.
+    pub(crate) fn breaks_parts(&self, put: &GrantPut) -> bool {
+        let Some(old) = self.grant(&put.grant) else {
+            return put.token == PART_TOKEN;
+        };
+        let is_moved = (&old.label, old.server) != (&put.label, put.server);
+        if old.is_part() || put.token == PART_TOKEN {
+            return is_moved
+                || (old.token, &old.owner) != (put.token, &put.owner)
+                || (old.not_before, old.expires) != (put.not_before, put.expires);
+        }
+        is_moved && old.has_token() && self.has_parts(&old.id)
+    }
+
+    /// Propagates a grant's revocation, owner, expiry or new token to its parts. Their new
+    /// revisions make calls that were evaluated earlier stale.
+    pub(crate) fn update_parts(&mut self, entry: &mut Entry, actor: &str, old: &Grant) {
+        let Some(grant) = self.grant(&old.id).cloned() else {
+            return;
+        };
+        let terms = |one: &Grant| (one.token, one.owner.clone(), one.not_before, one.expires);
+        let parts = self.parts_of(old).map(|(_, part)| part);
+        let parts: Vec<Grant> = parts.filter(|part| part.id != old.id).cloned().collect();
+        for mut part in parts {
+            if grant.revoked_at.is_some() {
+                self.grant_revoke(entry, actor, part.id, None);
+            } else if part.is_part() && terms(old) != terms(&grant) {
+                (_, part.owner, part.not_before, part.expires) = terms(&grant);
+                part.revision = part.revision.saturating_add(1);
+                self.grant_change(entry, actor, "grant_put", part);
+            }
+        }
+    }
+
+    /// Removes a deleted grant from the parts tables.
+    pub(crate) fn forget_parts(&mut self, entry: &mut Entry, id: GrantId) {
+        if self.parts.remove(&id).is_some() {
+            entry.touch(Row::Parts(id));
+        }
+        let parent = self.parts.parent_of.get(&id).copied();
+        let parent = parent.filter(|_| !self.has_day_keys(id));
+        if let Some(mut row) = parent.and_then(|parent| self.parts.remove(&parent)) {
+            row.parts.retain(|(_, part)| *part != id);
+            entry.touch(self.parts.insert(row));
+        }
+    }
+}
+
+const fn conflict(grant: &Grant) -> CommandResult {
+    CommandResult::Conflict {
+        revision: grant.revision,
+    }
+}

@@ -1,0 +1,202 @@
+//! Stores the active revision of each policy, as plain tables.
+
+use alloc::string::String;
+
+use crate::audit::entry::Entry;
+use crate::cluster::genesis::too_large;
+use crate::command::{LimitRow, PolicyPut, RuleRow};
+use crate::effects::{Bound, CommandResult, Rejection};
+use crate::grants::lifecycle::AdminChange;
+use crate::rows::{PastRevision, Policy, Row};
+use crate::{State, limits};
+
+impl State {
+    pub(crate) fn policy_put(&mut self, entry: &mut Entry, put: PolicyPut) -> CommandResult {
+        if let Err(rejection) = check(&put) {
+            return CommandResult::Rejected(rejection);
+        }
+        let old = self.policies.get(&put.name);
+        if let Some(old) = old.filter(|old| old.digest == put.digest) {
+            return CommandResult::Put {
+                revision: old.revision,
+                changed: false,
+            };
+        }
+        let revision = old.map_or(0, |old| old.revision);
+        if put.expected.is_some_and(|expected| expected != revision) {
+            return CommandResult::Conflict { revision };
+        }
+        if old.is_none() && self.policies.len() >= limits::POLICIES {
+            return CommandResult::Full(Bound::Policies);
+        }
+        let revision = revision.saturating_add(1);
+        let policy = Policy {
+            name: put.name.clone(),
+            revision,
+            digest: put.digest,
+            text: put.text,
+            rules: put.rules,
+            limits: put.limits,
+            applied: entry.t,
+            past: old.map(Policy::history).unwrap_or_default(),
+        };
+        let row = Row::Policy(put.name.clone());
+        let (before, old) = (self.row_digest(&row), self.policy_fields(&put.name));
+        if let Some(former) = self.policies.insert(put.name.clone(), policy) {
+            self.keep_former(entry, former);
+        }
+        self.keep_author(entry, &put.name, (revision, put.actor.clone()));
+        self.void_changes(entry, Some(&put.name));
+        self.void_outdated_requests(entry, None);
+        let after = self.row_digest(&row);
+        entry.touch(row);
+        if !entry.changed.policies.contains(&put.name) {
+            entry.changed.policies.push(put.name.clone());
+        }
+        self.described_change(
+            entry,
+            &(old, self.policy_fields(&put.name)),
+            &AdminChange {
+                actor: &put.actor,
+                action: "policy_put",
+                target: &put.name,
+                name: &put.name,
+                revision,
+                before,
+                after,
+            },
+        );
+        if let Some(policy) = self.policy(&put.name) {
+            self.record_text(entry, "policy", &policy.digest.0, &policy.text);
+        }
+        if self
+            .shadow(&put.name)
+            .is_some_and(|shadow| shadow.digest == put.digest)
+        {
+            self.shadow_remove(entry, &put.actor, &put.name);
+        }
+        CommandResult::Put {
+            revision,
+            changed: true,
+        }
+    }
+
+    /// Fails while an unrevoked grant uses the policy, because that grant would then deny every
+    /// call.
+    pub(crate) fn policy_remove(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        name: String,
+        expected: Option<u64>,
+    ) -> CommandResult {
+        let Some(revision) = self.policies.get(&name).map(|policy| policy.revision) else {
+            return CommandResult::NotFound;
+        };
+        if expected.is_some_and(|expected| expected != revision) {
+            return CommandResult::Conflict { revision };
+        }
+        let mut users = self
+            .grants
+            .values()
+            .filter(|grant| grant.policy.as_ref() == Some(&name) && grant.revoked_at.is_none());
+        if let Some(first) = users.next() {
+            let others = u64::try_from(users.count()).expect("a count fits 64 bits");
+            return CommandResult::InUse {
+                grant: first.id,
+                count: others.saturating_add(1),
+            };
+        }
+        self.shadow_remove(entry, actor, &name);
+        let row = Row::Policy(name.clone());
+        let (before, old) = (self.row_digest(&row), self.policy_fields(&name));
+        self.policies.remove(&name);
+        self.forget_former(entry, &name, u64::MAX);
+        self.forget_authors(entry, &name);
+        self.void_changes(entry, Some(&name));
+        entry.touch(row);
+        self.described_change(
+            entry,
+            &(old, self.policy_fields(&name)),
+            &AdminChange {
+                actor,
+                action: "policy_remove",
+                target: &name,
+                name: &name,
+                revision,
+                before,
+                after: None,
+            },
+        );
+        if !entry.changed.policies.contains(&name) {
+            entry.changed.policies.push(name);
+        }
+        CommandResult::Put {
+            revision,
+            changed: true,
+        }
+    }
+}
+
+impl Policy {
+    /// The `past` of this policy's next revision.
+    fn history(&self) -> alloc::vec::Vec<PastRevision> {
+        let forget = self
+            .past
+            .len()
+            .saturating_add(1)
+            .saturating_sub(limits::POLICY_HISTORY);
+        let (revision, digest, applied) = (self.revision, self.digest, self.applied);
+        let this = PastRevision {
+            revision,
+            digest,
+            applied,
+        };
+        self.past
+            .iter()
+            .copied()
+            .skip(forget)
+            .chain([this])
+            .collect()
+    }
+}
+
+pub(crate) fn check(put: &PolicyPut) -> Result<(), Rejection> {
+    too_large("actor", put.actor.len(), limits::NAME_BYTES)?;
+    too_large("name", put.name.len(), limits::NAME_BYTES)?;
+    too_large("text", put.text.len(), limits::POLICY_BYTES)?;
+    let rows = put.rules.len().saturating_add(put.limits.len());
+    too_large("rows", rows, limits::POLICY_ROWS)?;
+    for RuleRow {
+        rule,
+        pointer,
+        message,
+    } in &put.rules
+    {
+        check_texts(rule, pointer, message.as_deref())?;
+    }
+    for LimitRow {
+        rule,
+        pointer,
+        message,
+        counter,
+        max,
+        window: _,
+        scope: _,
+    } in &put.limits
+    {
+        check_texts(rule, pointer, message.as_deref())?;
+        too_large("counter", counter.len(), limits::COUNTER_BYTES)?;
+        if *max > limits::AMOUNT_MAX {
+            return Err(Rejection::Max);
+        }
+    }
+    Ok(())
+}
+
+fn check_texts(rule: &str, pointer: &str, message: Option<&str>) -> Result<(), Rejection> {
+    for text in [rule, pointer, message.unwrap_or_default()] {
+        too_large("row text", text.len(), limits::POLICY_TEXT_BYTES)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! Shadow policies: a draft beside an active policy, whose decisions are recorded but not enforced.
+
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+
+use tollbook_audit::record::ShadowDecision;
+
+use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::describe::{self, DescribedFields};
+use crate::audit::destinations::UNCHANGED;
+use crate::audit::entry::Entry;
+use crate::command::{Micros, PolicyDigest, ShadowCommand, ShadowRule, ShadowRuling};
+use crate::effects::CommandResult;
+use crate::rows::{Grant, Row};
+use crate::times::micros;
+use crate::{State, limits};
+
+/// A shadow policy as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShadowPolicy {
+    /// The name of the active policy.
+    pub name: String,
+    /// The digest of the shadow's canonical form.
+    pub digest: PolicyDigest,
+    /// The document as it was applied.
+    pub text: String,
+    pub author: String,
+    #[serde(with = "micros")]
+    pub applied: Micros,
+    /// The index of the audit record that set the shadow. Earlier calls were not evaluated under
+    /// it.
+    pub index: u64,
+}
+
+impl State {
+    /// All shadow policies, ordered by name.
+    pub fn shadows(&self) -> impl Iterator<Item = &ShadowPolicy> {
+        self.shadows.values()
+    }
+
+    /// The shadow of the policy of this name.
+    #[must_use]
+    pub fn shadow(&self, name: &str) -> Option<&ShadowPolicy> {
+        self.shadows.get(name)
+    }
+
+    pub(crate) fn shadow_command(
+        &mut self,
+        entry: &mut Entry,
+        command: ShadowCommand,
+    ) -> CommandResult {
+        let (Ok(result) | Err(result)) = match command {
+            ShadowCommand::Put {
+                actor,
+                name,
+                digest,
+                text,
+            } => {
+                let shadow = ShadowPolicy {
+                    name,
+                    digest,
+                    text,
+                    author: actor,
+                    applied: entry.t,
+                    index: self.next_index(entry),
+                };
+                self.shadow_put(entry, &shadow)
+            }
+            ShadowCommand::Remove { actor, name } => {
+                within("actor", actor.len(), limits::NAME_BYTES).and_then(|()| {
+                    let removed = self.shadow_remove(entry, &actor, &name);
+                    removed.then_some(DONE).ok_or(CommandResult::NotFound)
+                })
+            }
+        };
+        result
+    }
+
+    fn shadow_put(&mut self, entry: &mut Entry, shadow: &ShadowPolicy) -> CommandStepResult {
+        let name = &*shadow.name;
+        within("actor", shadow.author.len(), limits::NAME_BYTES)?;
+        within("text", shadow.text.len(), limits::POLICY_BYTES)?;
+        let active = self.policy(name).ok_or(CommandResult::NotFound)?;
+        // The same text starts a new comparison if the active policy has changed since.
+        let is_same =
+            |old: &ShadowPolicy| old.digest == shadow.digest && old.applied >= active.applied;
+        if self.shadow(name).is_some_and(is_same) {
+            return Ok(UNCHANGED);
+        }
+        let old = self.shadow_fields(name);
+        self.shadows.insert(name.into(), shadow.clone());
+        entry.touch(Row::Shadow(name.into()));
+        let fields = (old, self.shadow_fields(name));
+        self.described_record(entry, (&shadow.author, "shadow_put"), (name, name), &fields);
+        self.record_text(entry, "policy", &shadow.digest.0, &shadow.text);
+        Ok(DONE)
+    }
+
+    /// Returns whether there was a shadow.
+    pub(crate) fn shadow_remove(&mut self, entry: &mut Entry, actor: &str, name: &str) -> bool {
+        let fields = (self.shadow_fields(name), DescribedFields::new());
+        if self.shadows.remove(name).is_none() {
+            return false;
+        }
+        entry.touch(Row::Shadow(name.into()));
+        self.described_record(entry, (actor, "shadow_remove"), (name, name), &fields);
+        true
+    }
+
+    pub(crate) fn shadow_fields(&self, name: &str) -> DescribedFields {
+        describe::digest(self.shadow(name).map(|shadow| &shadow.digest.0))
+    }
+
+    /// Completes a shadow's decision with the label counters. Call it before the call is counted.
+    pub(crate) fn shadow_decision<'r>(
+        &self,
+        grant: &Grant,
+        ruling: &'r ShadowRuling,
+    ) -> Option<ShadowDecision<'r>> {
+        let shadow = self.shadow(grant.policy.as_deref()?)?;
+        (shadow.digest == ruling.digest).then_some(())?;
+        let decision = |rule: &ShadowRule| {
+            let account = self.account_of(grant);
+            let mut seen = rule.seen.iter();
+            match seen.all(|(label, least)| self.label_total(&account, label) >= *least) {
+                true if rule.asks => Some((1, "ask")),
+                true => Some((0, "deny")),
+                false => rule.has_uncounted_label.then_some((2, "unknown")),
+            }
+        };
+        let rules = ruling.rules.iter();
+        let applying = rules.filter_map(|rule| Some((decision(rule)?, &*rule.rule)));
+        let first = applying.min_by_key(|((rank, _), _)| *rank);
+        Some(ShadowDecision {
+            decision: first.map_or("allow", |((_, decision), _)| decision),
+            rule: first.map(|(_, rule)| rule),
+        })
+    }
+}

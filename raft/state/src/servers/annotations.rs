@@ -1,0 +1,136 @@
+//! Metadata for administrators that affects no call: which tool definitions a reviewer has
+//! rejected, and which objects come from configuration files.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+
+use tollbook_audit::hex;
+
+use crate::apply_helpers::{CommandStepResult, within};
+use crate::audit::entry::Entry;
+use crate::audit::{describe, text};
+use crate::command::{
+    AdminCommand, Command, ConsoleCommand, OAuthCommand, ProposedChange, ServerId, ToolCommand,
+};
+use crate::effects::CommandResult;
+use crate::rows::Row;
+use crate::{State, limits};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Annotations {
+    /// The hashes of definitions that stay in quarantine, and need no further review.
+    rejected: BTreeSet<(ServerId, [u8; 32])>,
+    /// By `KIND/NAME`: the source of the last apply that has added or changed the object.
+    managed: BTreeMap<String, String>,
+}
+
+impl Annotations {
+    /// None while there is nothing to store.
+    pub(crate) fn stored(&self) -> Option<&Self> {
+        (!self.rejected.is_empty() || !self.managed.is_empty()).then_some(self)
+    }
+}
+
+impl State {
+    /// Whether a reviewer has rejected this definition of a tool.
+    #[must_use]
+    pub fn is_rejected(&self, server: ServerId, hash: [u8; 32]) -> bool {
+        self.annotations.rejected.contains(&(server, hash))
+    }
+
+    /// The objects that an apply has added or changed, as `KIND/NAME`, each with that apply's
+    /// source.
+    pub fn managed(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.annotations.managed.iter()
+    }
+
+    pub(crate) fn tool_reject(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        (server, hash): (ServerId, [u8; 32]),
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        let waits = |tool| self.waiting_of(tool).any(|one| one.hash == hash);
+        let tool = self.tools_of(server).find(|tool| waits(tool));
+        let tool = tool.ok_or(CommandResult::NotFound)?.name.clone();
+        let waiting = self.tools_of(server).flat_map(|tool| self.waiting_of(tool));
+        let waiting: BTreeSet<_> = waiting.map(|one| one.hash).collect();
+        let rejected = &mut self.annotations.rejected;
+        rejected.retain(|(of, hash)| {
+            if *of == server {
+                waiting.contains(hash)
+            } else {
+                self.servers.contains_key(of)
+            }
+        });
+        rejected.insert((server, hash));
+        entry.touch(Row::Annotations);
+        let fields = (
+            describe::DescribedFields::new(),
+            describe::single("hash", hex(&hash)),
+        );
+        Ok(self.described_record(
+            entry,
+            (actor, "tools_reject"),
+            (&text::server(&server), &tool),
+            &fields,
+        ))
+    }
+
+    /// Marks the objects of applied configuration files as managed, and drops the marks of objects
+    /// that no longer exist.
+    pub(crate) fn note_managed(
+        &mut self,
+        entry: &mut Entry,
+        objects: BTreeSet<String>,
+        source: &str,
+    ) {
+        let mut managed = core::mem::take(&mut self.annotations.managed);
+        managed.extend(objects.into_iter().map(|object| (object, source.into())));
+        managed.retain(|object, _| match object.split_once('/') {
+            Some(("server", name)) => self.server_by_name(name).is_some(),
+            Some(("policy", name)) => self.policy(name).is_some(),
+            Some(("grant", name)) => self.grant_by_label(name).is_some(),
+            Some(("role", name)) => self.role_assignment_of(name).is_some(),
+            Some(_) | None => true,
+        });
+        self.annotations.managed = managed;
+        entry.touch(Row::Annotations);
+    }
+}
+
+impl Command {
+    /// The object that this command adds or changes, as `KIND/NAME`.
+    pub(crate) fn managed_object(&self) -> Option<String> {
+        let (kind, name) = if let Self::ServerPut(put) = self {
+            ("server", &put.name)
+        } else if let Self::Tools(inner) = self
+            && let ToolCommand::ServerPut(put, _) = &**inner
+        {
+            ("server", &put.name)
+        } else if let Self::PolicyPut(put) = self {
+            ("policy", &put.name)
+        } else if let Self::Console(inner) = self
+            && let ConsoleCommand::Propose(_, ProposedChange::Policy(put), _) = &**inner
+        {
+            ("policy", &put.name)
+        } else if let Self::GrantPut(put) = self {
+            ("grant", &put.label)
+        } else if let Self::Admin(inner) = self
+            && let AdminCommand::RoleAssign { role, .. } = &**inner
+        {
+            ("role", &role.staff.user)
+        } else if let Self::OAuth(inner) = self
+            && let OAuthCommand::RulesPut { .. } = &**inner
+        {
+            return Some("sso/rules".into());
+        } else {
+            return None;
+        };
+        Some(format!("{kind}/{name}"))
+    }
+}

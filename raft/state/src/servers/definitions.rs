@@ -1,0 +1,226 @@
+//! Creates, updates and removes servers. A server can be removed only if no active grant uses it.
+
+use crate::audit::describe::DescribedFields;
+use crate::audit::entry::Entry;
+use crate::audit::text;
+use crate::cluster::genesis::too_large;
+use crate::command::{ServerId, ServerPut, Upstream};
+use crate::effects::{Bound, CommandResult, Rejection};
+use crate::grants::lifecycle::AdminChange;
+use crate::rows::{Row, Server};
+use crate::{State, limits};
+
+impl State {
+    pub(crate) fn server_put(&mut self, entry: &mut Entry, put: ServerPut) -> CommandResult {
+        if let Err(rejection) = check(&put) {
+            return CommandResult::Rejected(rejection);
+        }
+        let old = self.servers.get(&put.server);
+        let revision = old.map_or(0, |server| server.revision);
+        if put.expected != revision {
+            return CommandResult::Conflict { revision };
+        }
+        if let Some(holder) = self
+            .server_names
+            .get(&put.name)
+            .filter(|id| **id != put.server)
+        {
+            return CommandResult::NameTaken { server: *holder };
+        }
+        if old.is_none() && self.servers.len() >= limits::SERVERS {
+            return CommandResult::Full(Bound::Servers);
+        }
+        let created = old.map_or(entry.t, |server| server.created);
+        let ServerPut {
+            actor,
+            server: id,
+            name,
+            upstream,
+            ..
+        } = put;
+        let mut server = Server {
+            id,
+            name,
+            upstream,
+            created,
+            revision,
+        };
+        if old == Some(&server) {
+            return CommandResult::Put {
+                revision,
+                changed: false,
+            };
+        }
+        let revision = revision.saturating_add(1);
+        server.revision = revision;
+        let old_name = old.map(|server| server.name.clone());
+        let before = (self.row_digest(&Row::Server(id)), self.server_fields(&id));
+        if let Some(old_name) = old_name {
+            self.server_names.remove(&old_name);
+        }
+        let name = &server.name.clone();
+        self.server_names.insert(name.clone(), id);
+        self.servers.insert(id, server);
+        let act = AdminAction {
+            actor: &actor,
+            action: "server_put",
+            name,
+            revision,
+        };
+        self.server_record(entry, id, before, act);
+        CommandResult::Put {
+            revision,
+            changed: true,
+        }
+    }
+
+    /// Fails while an unrevoked grant uses the server, even an expired grant, because that can be
+    /// extended. Revoked grants keep the ID of the removed server.
+    pub(crate) fn server_remove(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        id: ServerId,
+        expected: Option<u64>,
+    ) -> CommandResult {
+        let Some(revision) = self.servers.get(&id).map(|server| server.revision) else {
+            return CommandResult::NotFound;
+        };
+        if expected.is_some_and(|expected| expected != revision) {
+            return CommandResult::Conflict { revision };
+        }
+        let mut users = self
+            .grants
+            .values()
+            .filter(|grant| grant.server == id && grant.revoked_at.is_none());
+        if let Some(first) = users.next() {
+            let others = u64::try_from(users.count()).expect("a count fits 64 bits");
+            return CommandResult::InUse {
+                grant: first.id,
+                count: others.saturating_add(1),
+            };
+        }
+        self.connector_remove(entry, actor, id);
+        self.inventory_remove(entry, id);
+        let before = (self.row_digest(&Row::Server(id)), self.server_fields(&id));
+        let Server { name, .. } = self.servers.remove(&id).expect("it is there, above");
+        self.server_names.remove(&name);
+        if self.manifests.remove(&id).is_some() {
+            entry.touch(Row::Manifest(id));
+        }
+        let act = AdminAction {
+            actor,
+            action: "server_remove",
+            name: &name,
+            revision,
+        };
+        self.server_record(entry, id, before, act);
+        CommandResult::Put {
+            revision,
+            changed: true,
+        }
+    }
+
+    fn server_record(
+        &mut self,
+        entry: &mut Entry,
+        id: ServerId,
+        (before, old): (Option<[u8; 32]>, DescribedFields),
+        act: AdminAction<'_>,
+    ) {
+        let row = Row::Server(id);
+        let after = self.row_digest(&row);
+        entry.touch(row);
+        if !entry.changed.servers.contains(&id) {
+            entry.changed.servers.push(id);
+        }
+        let AdminAction {
+            actor,
+            action,
+            name,
+            revision,
+        } = act;
+        let target = &text::server(&id);
+        self.described_change(
+            entry,
+            &(old, self.server_fields(&id)),
+            &AdminChange {
+                actor,
+                action,
+                target,
+                name,
+                revision,
+                before,
+                after,
+            },
+        );
+    }
+}
+
+/// The actor, action and object of an `admin` record about a server.
+#[derive(Clone, Copy)]
+struct AdminAction<'a> {
+    actor: &'a str,
+    action: &'a str,
+    name: &'a str,
+    revision: u64,
+}
+
+fn check(put: &ServerPut) -> Result<(), Rejection> {
+    too_large("actor", put.actor.len(), limits::NAME_BYTES)?;
+    too_large("name", put.name.len(), limits::NAME_BYTES)?;
+    too_large(
+        "passed headers",
+        put.upstream.passed().len(),
+        limits::HEADERS,
+    )?;
+    for name in put.upstream.passed() {
+        too_large("passed header", name.len(), limits::HEADER_BYTES)?;
+    }
+    let (upstream, certificate) = (&put.upstream, put.upstream.client_certificate());
+    let kinds = [
+        upstream.ca().is_some(),
+        upstream.signs_requests(),
+        certificate.is_some(),
+    ];
+    let kinds = kinds.into_iter().filter(|is_set| *is_set).count();
+    too_large("options", upstream.options().len(), kinds)?;
+    too_large(
+        "client certificate",
+        certificate.map_or(0, str::len),
+        limits::NAME_BYTES,
+    )?;
+    let ca_bytes = put.upstream.ca().map_or(0, str::len);
+    too_large("CA certificates", ca_bytes, limits::CA_BYTES)?;
+    let networks = put.upstream.networks();
+    too_large("networks", networks.len(), limits::NETWORKS)?;
+    for network in networks {
+        too_large("network", network.len(), limits::NAME_BYTES)?;
+    }
+    match &put.upstream {
+        Upstream::Http { url, headers }
+        | Upstream::Endpoint { url, headers, .. }
+        | Upstream::Extended { url, headers, .. }
+        | Upstream::Passing { url, headers, .. } => {
+            too_large("url", url.len(), limits::URL_BYTES)?;
+            too_large("headers", headers.len(), limits::HEADERS)?;
+            for text in headers.iter().flat_map(|(name, value)| [name, value]) {
+                too_large("header", text.len(), limits::HEADER_BYTES)?;
+            }
+        }
+        Upstream::Stdio {
+            command,
+            environment,
+            writes,
+        } => {
+            too_large("command", command.len(), limits::STDIO_WORDS)?;
+            too_large("environment", environment.len(), limits::STDIO_WORDS)?;
+            too_large("writes", writes.len(), limits::STDIO_WORDS)?;
+            let pairs = environment.iter().flat_map(|(name, value)| [name, value]);
+            for text in command.iter().chain(writes).chain(pairs) {
+                too_large("program", text.len(), limits::STDIO_WORD_BYTES)?;
+            }
+        }
+    }
+    Ok(())
+}

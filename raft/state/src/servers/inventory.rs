@@ -1,0 +1,767 @@
+//! Tool pinning: each server's accepted tool definitions, and the ones that it currently lists.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use sha2::{Digest, Sha256};
+
+use tollbook_audit::record::{Manifest, ManifestTool};
+use tollbook_audit::{Record, hex};
+
+use super::variants::{DROPPED, ListTrust, ToolPins, caller_digest};
+use crate::apply_helpers::{CommandStepResult, applied, within};
+use crate::audit::entry::Entry;
+use crate::audit::{describe, text};
+use crate::command::{
+    Account, Definition, GrantId, Inventory, ListCaller, Listing, Micros, OnChange, ServerId,
+    ServerPut, TOOL_VARIANTS, Tool, ToolVariants,
+};
+use crate::dispatch::tools::ToolTables;
+use crate::effects::CommandResult;
+use crate::rows::Row;
+use crate::rows::tools::ToolRow;
+use crate::{State, limits};
+
+const TOO_LARGE: &str = "too_large: it is over 1 MiB, or its server's tools are over 16 MiB";
+const FORMER_TOO_LARGE: &str = "too_large: it is over 64 KiB, or its server's tools are over 4 MiB";
+/// The prefixes of informational findings, which do not quarantine a tool.
+const NOTES: [&str; 2] = ["same_name:", "unchecked:"];
+
+/// The pinning state of a tool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ToolState {
+    /// The tool may be called.
+    Accepted,
+    /// The tool may be called, but agents get its accepted texts instead of the listed ones.
+    Reworded,
+    /// Quarantined: the tool was never accepted.
+    New,
+    /// Quarantined: the tool was accepted with another definition.
+    Changed,
+    /// The server does not list the tool. It may be called only if a policy names it.
+    Unlisted,
+}
+
+impl ToolState {
+    /// The state's name in records.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Accepted => "accepted",
+            Self::Reworded => "reworded",
+            Self::New => "new",
+            Self::Changed => "changed",
+            Self::Unlisted => "unlisted",
+        }
+    }
+
+    /// Whether the tool is quarantined.
+    #[must_use]
+    pub fn is_held(self) -> bool {
+        matches!(self, Self::New | Self::Changed)
+    }
+}
+
+fn text_bytes(definition: &Definition) -> usize {
+    definition.text.as_ref().map_or(0, String::len)
+}
+
+impl Inventory {
+    /// Whether the server's first tool list is still incomplete at this time.
+    #[must_use]
+    pub fn is_in_first_list(&self, now: Micros) -> bool {
+        self.first_list_ends.is_none_or(|end| now < end)
+    }
+
+    /// The state of a tool that is listed with this hash and shape.
+    #[must_use]
+    pub fn state_of(
+        &self,
+        accepted: Option<&Definition>,
+        listed: Option<([u8; 32], [u8; 32])>,
+    ) -> ToolState {
+        match (self.on_change, accepted, listed) {
+            (OnChange::Note, ..) | (_, Some(_), None) => ToolState::Accepted,
+            // A server that has never listed its tools has nothing pinned.
+            (_, None, None) if self.first_list_ends.is_none() => ToolState::Accepted,
+            (_, None, _) => ToolState::New,
+            (_, Some(accepted), Some((hash, _))) if accepted.hash == hash => ToolState::Accepted,
+            (OnChange::Text, Some(accepted), Some((_, shape))) if accepted.shape == shape => {
+                ToolState::Reworded
+            }
+            (OnChange::Hold | OnChange::Text, Some(_), Some(_)) => ToolState::Changed,
+        }
+    }
+}
+
+impl ToolTables {
+    pub(crate) fn insert_inventory(&mut self, inventory: Inventory) -> ToolRow {
+        self.inventories.insert(inventory.server, inventory);
+        ToolRow::Inventory(inventory.server)
+    }
+
+    pub(crate) fn insert_tool(&mut self, tool: Tool) -> ToolRow {
+        let row = ToolRow::Tool(tool.server, tool.name.clone());
+        self.listed
+            .entry(tool.server)
+            .or_default()
+            .insert(tool.name.clone(), tool);
+        row
+    }
+
+    /// Stores a tool's variants, or removes the row if they are empty.
+    pub(crate) fn insert_variants(&mut self, variants: ToolVariants) -> ToolRow {
+        let (server, name) = (variants.server, variants.name.clone());
+        let all = self.variants.entry(server).or_default();
+        if variants.is_empty() {
+            all.remove(&name);
+        } else {
+            all.insert(name.clone(), variants);
+        }
+        if all.is_empty() {
+            self.variants.remove(&server);
+        }
+        ToolRow::Variants(server, name)
+    }
+}
+
+impl State {
+    /// A server's tool pinning state. A server without a stored one only records changes.
+    #[must_use]
+    pub fn inventory(&self, server: ServerId) -> Inventory {
+        let kept = self.tools.inventories.get(&server).copied();
+        kept.unwrap_or(Inventory {
+            server,
+            on_change: OnChange::Note,
+            first_list_ends: None,
+            decisions: 0,
+        })
+    }
+
+    /// A server's tools, ordered by name.
+    pub fn tools_of(&self, server: ServerId) -> impl Iterator<Item = &Tool> {
+        self.tools
+            .listed
+            .get(&server)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+    }
+
+    /// The tools of all servers, ordered by server and name, from this one on.
+    pub(crate) fn tools_from(&self, server: ServerId, name: &str) -> impl Iterator<Item = &Tool> {
+        self.tools
+            .listed
+            .range(server..)
+            .flat_map(move |(id, tools)| {
+                let first = if *id == server { name } else { "" };
+                tools.range(String::from(first)..).map(|(_, tool)| tool)
+            })
+    }
+
+    /// One tool of a server.
+    #[must_use]
+    pub fn tool(&self, server: ServerId, name: &str) -> Option<&Tool> {
+        self.tools.listed.get(&server)?.get(name)
+    }
+
+    /// A tool's further definitions, if it has any.
+    #[must_use]
+    pub fn variants(&self, server: ServerId, name: &str) -> Option<&ToolVariants> {
+        self.tools.variants.get(&server)?.get(name)
+    }
+
+    /// A tool's accepted definitions.
+    pub fn accepted_of<'s>(&'s self, tool: &'s Tool) -> impl Iterator<Item = &'s Definition> {
+        let variants = self.variants(tool.server, &tool.name).into_iter();
+        tool.accepted
+            .iter()
+            .chain(variants.flat_map(|all| &all.accepted))
+    }
+
+    /// A tool's definitions that wait for review.
+    pub fn waiting_of<'s>(&'s self, tool: &'s Tool) -> impl Iterator<Item = &'s Definition> {
+        let variants = self.variants(tool.server, &tool.name).into_iter();
+        tool.offered
+            .iter()
+            .chain(variants.flat_map(|all| &all.waiting))
+    }
+
+    /// All stored definitions of a tool, the accepted ones first.
+    pub fn definitions_of<'s>(&'s self, tool: &'s Tool) -> impl Iterator<Item = &'s Definition> {
+        self.accepted_of(tool).chain(self.waiting_of(tool))
+    }
+
+    /// The definition that most needs a review: one that some caller receives, and that is not
+    /// accepted.
+    #[must_use]
+    pub fn awaited<'s>(&'s self, tool: &'s Tool) -> Option<&'s Definition> {
+        let variants = self.variants(tool.server, &tool.name).into_iter();
+        let used = variants.flat_map(|all| all.waiting.iter().filter(|one| all.is_used(one)));
+        let all = tool.offered.iter().chain(used);
+        all.min_by_key(|one| !self.state_of(tool, one).is_held())
+    }
+
+    /// Whether the tool is in quarantine for some or all callers.
+    #[must_use]
+    pub fn is_quarantined(&self, tool: &Tool) -> bool {
+        let awaited = self.awaited(tool);
+        awaited.is_some_and(|one| self.state_of(tool, one).is_held())
+    }
+
+    /// A tool's state for the callers that receive this definition.
+    #[must_use]
+    pub fn state_of(&self, tool: &Tool, listed: &Definition) -> ToolState {
+        let listed = Some((listed.hash, listed.shape));
+        self.standing(tool.server, Some(tool), listed).0
+    }
+
+    /// The state of a tool that is listed with this hash and shape, and the accepted definition
+    /// that applies to it.
+    #[must_use]
+    pub fn standing<'s>(
+        &'s self,
+        server: ServerId,
+        tool: Option<&'s Tool>,
+        listed: Option<([u8; 32], [u8; 32])>,
+    ) -> (ToolState, Option<&'s Definition>) {
+        let inventory = self.inventory(server);
+        let nearest = tool.zip(listed).and_then(|(tool, (hash, shape))| {
+            let is_reworded =
+                |one: &&Definition| inventory.on_change == OnChange::Text && one.shape == shape;
+            let same = self.accepted_of(tool).find(|one| one.hash == hash);
+            same.or_else(|| self.accepted_of(tool).find(is_reworded))
+        });
+        let accepted = nearest.or_else(|| tool?.accepted.as_ref());
+        (inventory.state_of(accepted, listed), accepted)
+    }
+
+    /// A tool's state and accepted definition for callers that have no definition of their own.
+    #[must_use]
+    pub fn pin(&self, server: ServerId, name: &str) -> (ToolState, Option<&Definition>) {
+        let tool = self.tool(server, name);
+        let offered = tool.and_then(|tool| tool.offered.as_ref());
+        let pin = self.standing(server, tool, offered.map(|one| (one.hash, one.shape)));
+        // If the inventory is full, the server may list a tool that is not stored.
+        let has_room = || self.tools.listed.get(&server).map_or(0, BTreeMap::len) < limits::TOOLS;
+        if tool.is_none()
+            && pin.0 == ToolState::New
+            && self.version() >= TOOL_VARIANTS
+            && has_room()
+        {
+            return (ToolState::Unlisted, None);
+        }
+        pin
+    }
+
+    /// A tool's state for one grant, and the accepted definition that the grant's calls are checked
+    /// against.
+    #[must_use]
+    pub fn pin_for(
+        &self,
+        server: ServerId,
+        name: &str,
+        grant: &GrantId,
+    ) -> (ToolState, Option<&Definition>) {
+        let own = self.variants(server, name).and_then(|variants| {
+            let listed_to = |account: Account| variants.listed_to(caller_digest(&account));
+            let hash = listed_to(Account::Grant(*grant))
+                .or_else(|| listed_to(self.account_of(self.grant(grant)?)))?;
+            let tool = self.tool(server, name)?;
+            let own = self.definitions_of(tool).find(|one| one.hash == *hash);
+            let own = own.map_or((DROPPED, DROPPED), |own| (own.hash, own.shape));
+            Some(self.standing(server, Some(tool), Some(own)))
+        });
+        own.unwrap_or_else(|| self.pin(server, name))
+    }
+
+    /// Whether a finding quarantines a tool in a first list. Other findings are informational.
+    #[must_use]
+    pub fn quarantines(&self, finding: &str) -> bool {
+        !(self.takes_notes() && NOTES.iter().any(|word| finding.starts_with(word)))
+    }
+
+    /// Whether all nodes distinguish informational findings from those that quarantine.
+    #[must_use]
+    pub fn takes_notes(&self) -> bool {
+        self.version() >= TOOL_VARIANTS
+    }
+
+    /// The size limits in bytes for one definition, and for all definitions of a server.
+    #[must_use]
+    pub fn definition_limits(&self) -> (usize, usize) {
+        if self.version() >= TOOL_VARIANTS {
+            (limits::TOOL_BYTES, limits::TOOLS_BYTES)
+        } else {
+            limits::FORMER_TOOL_BYTES
+        }
+    }
+
+    /// The bytes that a tool counts towards its server's limit. Accepting the tool never increases
+    /// them.
+    fn tool_bytes(&self, tool: &Tool) -> usize {
+        let each = self.definitions_of(tool).map(text_bytes);
+        if self.version() >= TOOL_VARIANTS {
+            each.sum()
+        } else {
+            each.max().unwrap_or(0)
+        }
+    }
+
+    /// How long the text of a further definition of this tool may be.
+    fn room_for(&self, server: ServerId, name: &str) -> usize {
+        let counts = |tool: &&Tool| tool.name != name || self.version() >= TOOL_VARIANTS;
+        let tools = self.tools_of(server).filter(counts);
+        let (one, all) = self.definition_limits();
+        one.min(all.saturating_sub(tools.map(|tool| self.tool_bytes(tool)).sum()))
+    }
+
+    /// Whether a definition was stored without its text, and there is room for it now.
+    #[must_use]
+    pub fn wants_text(&self, server: ServerId, name: &str, hash: &[u8; 32], bytes: usize) -> bool {
+        let tool = self.tool(server, name).into_iter();
+        let mut stored = tool.flat_map(|tool| self.definitions_of(tool));
+        stored.any(|one| one.hash == *hash && one.text.is_none())
+            && self.version() >= TOOL_VARIANTS
+            && bytes <= self.room_for(server, name)
+    }
+
+    /// Whether listing a tool with this hash would change nothing. Without a caller, the list is
+    /// the gateway's own.
+    #[must_use]
+    pub fn is_listing_unchanged(
+        &self,
+        server: ServerId,
+        name: &str,
+        hash: &[u8; 32],
+        caller: Option<&ListCaller>,
+    ) -> bool {
+        let Some(tool) = self.tool(server, name) else {
+            return false;
+        };
+        let notes = self.inventory(server).on_change == OnChange::Note;
+        if notes && self.waiting_of(tool).any(|one| one.hash == *hash) {
+            return false;
+        }
+        let is_common = tool.listed().is_some_and(|one| one.hash == *hash);
+        let Some(variants) = self.variants(server, name) else {
+            return is_common && !(notes && tool.offered.is_some());
+        };
+        let has_unused = variants.waiting.iter().any(|one| !variants.is_used(one));
+        if has_unused && tool.is_review_over(self.now()) {
+            return false;
+        }
+        match caller.map(|caller| variants.listed_to(caller_digest(&caller.account))) {
+            Some(own) => own.map_or(is_common, |own| own == hash),
+            // A definition that a client has found still has to be confirmed for all callers.
+            None => is_common && !tool.offered.iter().any(|one| variants.is_used(one)),
+        }
+    }
+
+    /// One hash over the definitions that a reviewer sees: each tool's pending definitions, or else
+    /// its accepted one. It does not depend on which caller listed the tools last.
+    #[must_use]
+    pub fn inventory_hash(&self, server: ServerId) -> [u8; 32] {
+        let shown = self.tools_of(server).flat_map(|tool| {
+            let mut hashes: BTreeSet<_> = self.waiting_of(tool).map(|one| one.hash).collect();
+            if hashes.is_empty() {
+                hashes.extend(tool.accepted.as_ref().map(|one| one.hash));
+            }
+            hashes
+        });
+        shown
+            .fold(Sha256::new(), Sha256::chain_update)
+            .finalize()
+            .into()
+    }
+
+    pub(crate) fn server_put_with(
+        &mut self,
+        entry: &mut Entry,
+        put: ServerPut,
+        on_change: OnChange,
+    ) -> CommandStepResult {
+        let (server, actor) = (put.server, put.actor.clone());
+        let result = applied(self.server_put(entry, put))?;
+        let inventory = self.inventory(server);
+        if inventory.on_change != on_change {
+            let fields = (
+                describe::pinning(inventory.on_change),
+                describe::pinning(on_change),
+            );
+            let object = (&*text::server(&server), on_change.name());
+            self.described_record(entry, (&actor, "tools_mode"), object, &fields);
+            self.decided_on(
+                entry,
+                Inventory {
+                    on_change,
+                    ..inventory
+                },
+            );
+        }
+        Ok(result)
+    }
+
+    pub(crate) fn decided_on(&mut self, entry: &mut Entry, mut inventory: Inventory) {
+        inventory.decisions = inventory.decisions.saturating_add(1);
+        entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
+        self.void_outdated_requests(entry, None);
+    }
+
+    pub(crate) fn tools_listed(
+        &mut self,
+        entry: &mut Entry,
+        listing: Listing,
+        caller: Option<&ListCaller>,
+    ) -> CommandStepResult {
+        let (server, first) = (listing.server, self.next_index(entry));
+        self.server(&server).ok_or(CommandResult::NotFound)?;
+        within("tools", listing.tools.len(), limits::TOOLS)?;
+        for (name, definition) in &listing.tools {
+            within("tool", name.len(), limits::TOOL_NAME_BYTES)?;
+            within(
+                "findings",
+                definition.findings.join(" ").len(),
+                limits::FINDINGS_BYTES,
+            )?;
+        }
+        let mut inventory = self.inventory(server);
+        let takes_new = listing.is_personal || inventory.is_in_first_list(entry.t);
+        let ends = if listing.is_last {
+            entry.t
+        } else {
+            Micros(entry.t.0.saturating_add(limits::FIRST_LIST_US))
+        };
+        inventory.first_list_ends = Some(inventory.first_list_ends.unwrap_or(ends).min(ends));
+        entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
+        for name in listing.gone {
+            if self
+                .tool(server, &name)
+                .is_some_and(|tool| tool.accepted.is_none())
+            {
+                self.tool_remove(entry, server, name);
+            }
+        }
+        for (name, definition) in listing.tools {
+            self.tool_listed(entry, (server, name), definition, caller, takes_new);
+        }
+        self.void_outdated_requests(entry, None);
+        Ok(self.recorded_since(entry, first))
+    }
+
+    fn tool_listed(
+        &mut self,
+        entry: &mut Entry,
+        (server, name): (ServerId, String),
+        mut listed: Definition,
+        caller: Option<&ListCaller>,
+        takes_new: bool,
+    ) {
+        let hash = listed.hash;
+        let brings_text =
+            listed.text.is_some() && self.wants_text(server, &name, &hash, text_bytes(&listed));
+        let is_known = self.is_listing_unchanged(server, &name, &hash, caller) && !brings_text;
+        let others = self.tools_of(server).filter(|tool| tool.name != name);
+        if is_known || others.count() >= limits::TOOLS {
+            return;
+        }
+        if listed.text.is_none() || text_bytes(&listed) > self.room_for(server, &name) {
+            let is_former = self.version() < TOOL_VARIANTS;
+            let finding = if is_former {
+                FORMER_TOO_LARGE
+            } else {
+                TOO_LARGE
+            };
+            listed.text = None;
+            listed.findings.push(finding.into());
+        }
+        let trust = if self.inventory(server).on_change == OnChange::Note {
+            ListTrust::Always
+        } else if let Some(pinned) = self.pinned_hashes(server) {
+            let is_pinned = pinned.get(&name).is_some_and(|all| all.contains(&hash));
+            if is_pinned && listed.text.is_some() {
+                ListTrust::Pinned
+            } else {
+                ListTrust::AsStored
+            }
+        } else if takes_new && !listed.findings.iter().any(|one| self.quarantines(one)) {
+            ListTrust::First
+        } else {
+            ListTrust::AsStored
+        };
+        let old = self.tool(server, &name);
+        let was_stored =
+            old.is_some_and(|old| self.definitions_of(old).any(|one| one.hash == hash));
+        let mut pins = self.pins(server, name, entry.t);
+        if pins.tool.is_review_over(entry.t) {
+            pins.end_review();
+        }
+        if brings_text {
+            pins.complete(&listed);
+        }
+        pins.listed(listed, caller, trust);
+        // Write no record if the only change is that one more caller receives a known definition.
+        let is_news = !was_stored || brings_text || old != Some(&pins.tool);
+        if is_news && old.is_some() {
+            pins.tool.changed = Some(entry.t);
+        }
+        self.pins_put(entry, pins, is_news.then_some(hash));
+    }
+
+    /// A copy of a tool's rows; empty ones for a tool that is first seen now.
+    pub(crate) fn pins(&self, server: ServerId, name: String, now: Micros) -> ToolPins {
+        let variants = self.variants(server, &name).cloned();
+        let variants = variants.unwrap_or_else(|| ToolVariants::none(server, name.clone()));
+        let tool = self.tool(server, &name).cloned().unwrap_or(Tool {
+            server,
+            name,
+            accepted: None,
+            offered: None,
+            first_seen: now,
+            changed: None,
+        });
+        ToolPins { tool, variants }
+    }
+
+    pub(crate) fn tools_accept(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        server: ServerId,
+        hash: [u8; 32],
+        names: &[String],
+    ) -> CommandStepResult {
+        self.check_looked_at(server, hash)?;
+        for name in names {
+            let listed = self
+                .tool(server, name)
+                .and_then(Tool::listed)
+                .ok_or(CommandResult::NotFound)?;
+            within(
+                "definition",
+                listed.text.as_ref().map_or(usize::MAX, String::len),
+                self.definition_limits().0,
+            )?;
+        }
+        let all = || {
+            self.tools_of(server)
+                .map(|tool| tool.name.clone())
+                .collect()
+        };
+        let names = if names.is_empty() {
+            all()
+        } else {
+            names.to_vec()
+        };
+        Ok(self.accept_where(entry, actor, server, names, |_, _| true))
+    }
+
+    pub(crate) fn definitions_accept(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        server: ServerId,
+        hash: [u8; 32],
+        definitions: &[[u8; 32]],
+    ) -> CommandStepResult {
+        self.check_looked_at(server, hash)?;
+        let names = self
+            .tools_of(server)
+            .map(|tool| tool.name.clone())
+            .collect();
+        Ok(self.accept_where(entry, actor, server, names, |_, one| {
+            definitions.contains(one)
+        }))
+    }
+
+    fn check_looked_at(&self, server: ServerId, hash: [u8; 32]) -> Result<(), CommandResult> {
+        self.server(&server).ok_or(CommandResult::NotFound)?;
+        let is_same = self.inventory_hash(server) == hash;
+        is_same.then_some(()).ok_or(CommandResult::Stale)
+    }
+
+    pub(crate) fn accept_where(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        server: ServerId,
+        names: Vec<String>,
+        is_wanted: impl Fn(&str, &[u8; 32]) -> bool,
+    ) -> CommandResult {
+        let first = self.next_index(entry);
+        for name in names {
+            let tool = self.tool(server, &name).into_iter();
+            // A definition whose text is not stored cannot have been reviewed.
+            let seen = tool.flat_map(|tool| self.waiting_of(tool));
+            let seen = seen.filter(|one| one.text.is_some()).map(|one| one.hash);
+            for hash in seen
+                .filter(|hash| is_wanted(&name, hash))
+                .collect::<Vec<_>>()
+            {
+                let mut pins = self.pins(server, name.clone(), entry.t);
+                let old = describe::digest(pins.tool.accepted.as_ref().map(|old| &old.hash));
+                pins.accept(&hash);
+                let (target, fields) =
+                    (text::server(&server), (old, describe::digest(Some(&hash))));
+                self.described_record(entry, (actor, "tools_accept"), (&target, &name), &fields);
+                self.pins_put(entry, pins, Some(hash));
+            }
+        }
+        self.decided_on(entry, self.inventory(server));
+        self.recorded_since(entry, first)
+    }
+
+    pub(crate) fn variants_restore(
+        &mut self,
+        entry: &mut Entry,
+        variants: ToolVariants,
+    ) -> CommandStepResult {
+        let (server, first) = (variants.server, self.next_index(entry));
+        let tool = self.tool(server, &variants.name).cloned();
+        let tool = tool.ok_or(CommandResult::NotFound)?;
+        let all = || variants.accepted.iter().chain(&variants.waiting);
+        within(
+            "definitions",
+            all().map(text_bytes).sum(),
+            limits::TOOLS_BYTES,
+        )?;
+        let hashes: Vec<_> = all().map(|one| one.hash).collect();
+        let (name, before) = (
+            tool.name.clone(),
+            tool.accepted.as_ref().map(|one| one.hash),
+        );
+        self.pins_put(entry, ToolPins { tool, variants }, None);
+        for hash in hashes {
+            self.record_definition(entry, server, &name, before, hash);
+        }
+        Ok(self.recorded_since(entry, first))
+    }
+
+    pub(crate) fn inventory_restore(
+        &mut self,
+        entry: &mut Entry,
+        inventory: Inventory,
+        tools: Vec<Tool>,
+    ) -> CommandStepResult {
+        let (server, first) = (inventory.server, self.next_index(entry));
+        self.server(&server).ok_or(CommandResult::NotFound)?;
+        within("tools", tools.len(), limits::TOOLS)?;
+        within(
+            "definitions",
+            tools.iter().map(|tool| self.tool_bytes(tool)).sum(),
+            self.definition_limits().1,
+        )?;
+        self.inventory_remove(entry, server);
+        self.decided_on(entry, inventory);
+        for tool in tools {
+            let Some(hash) = tool.listed().map(|one| one.hash) else {
+                continue;
+            };
+            let variants = ToolVariants::none(server, tool.name.clone());
+            let tool = Tool { server, ..tool };
+            self.pins_put(entry, ToolPins { tool, variants }, Some(hash));
+        }
+        Ok(self.recorded_since(entry, first))
+    }
+
+    pub(crate) fn inventory_remove(&mut self, entry: &mut Entry, server: ServerId) {
+        if self.tools.inventories.remove(&server).is_some() {
+            entry.touch(Row::Tools(ToolRow::Inventory(server)));
+        }
+        if self.tools.pinned.remove(&server).is_some() {
+            entry.touch(Row::Tools(ToolRow::Pinned(server)));
+        }
+        for (name, _) in self.tools.listed.remove(&server).unwrap_or_default() {
+            entry.touch(Row::Tools(ToolRow::Tool(server, name)));
+        }
+        for (name, _) in self.tools.variants.remove(&server).unwrap_or_default() {
+            entry.touch(Row::Tools(ToolRow::Variants(server, name)));
+        }
+    }
+
+    fn tool_remove(&mut self, entry: &mut Entry, server: ServerId, name: String) {
+        self.variants_put(entry, ToolVariants::none(server, name.clone()));
+        let tools = self.tools.listed.entry(server).or_default();
+        tools.remove(&name);
+        if tools.is_empty() {
+            self.tools.listed.remove(&server);
+        }
+        entry.touch(Row::Tools(ToolRow::Tool(server, name)));
+    }
+
+    /// Writes the row only if it has changed, and never below `TOOL_VARIANTS`, where it must not
+    /// exist.
+    fn variants_put(&mut self, entry: &mut Entry, variants: ToolVariants) {
+        let stored = self.variants(variants.server, &variants.name);
+        let is_same = stored.map_or(variants.is_empty(), |stored| *stored == variants);
+        if !is_same && self.version() >= TOOL_VARIANTS {
+            entry.touch(Row::Tools(self.tools.insert_variants(variants)));
+        }
+    }
+
+    /// Stores a tool, and records the current state of the definition whose hash is `news`.
+    pub(crate) fn pins_put(
+        &mut self,
+        entry: &mut Entry,
+        mut pins: ToolPins,
+        news: Option<[u8; 32]>,
+    ) {
+        pins.trim();
+        self.record_newly_accepted(entry, &pins);
+        let ToolPins { tool, variants } = pins;
+        let (server, name) = (tool.server, tool.name.clone());
+        let before = self
+            .tool(server, &name)
+            .and_then(|old| old.accepted.as_ref());
+        let before = before.map(|accepted| accepted.hash);
+        self.variants_put(entry, variants);
+        if let Some(hash) = news {
+            entry.touch(Row::Tools(self.tools.insert_tool(tool)));
+            self.record_definition(entry, server, &name, before, hash);
+        }
+    }
+
+    /// Records the text of each definition that these pins accept, and the stored ones do not.
+    fn record_newly_accepted(&self, entry: &mut Entry, pins: &ToolPins) {
+        let stored = self.tool(pins.tool.server, &pins.tool.name);
+        for new in pins.tool.accepted.iter().chain(&pins.variants.accepted) {
+            let mut old = stored.into_iter().flat_map(|tool| self.accepted_of(tool));
+            let is_recorded = old.any(|old| old.hash == new.hash && old.text.is_some());
+            if let Some(text) = new.text.as_ref().filter(|_| !is_recorded) {
+                self.record_text(entry, "tool", &new.hash, text);
+            }
+        }
+    }
+
+    fn record_definition(
+        &mut self,
+        entry: &mut Entry,
+        server: ServerId,
+        name: &str,
+        before: Option<[u8; 32]>,
+        hash: [u8; 32],
+    ) {
+        let found = self.tool(server, name).and_then(|tool| {
+            let listed = self.definitions_of(tool).find(|one| one.hash == hash)?;
+            Some((self.state_of(tool, listed), listed.findings.clone()))
+        });
+        let Some((state, findings)) = found else {
+            return;
+        };
+        let findings: Vec<&str> = findings.iter().map(String::as_str).collect();
+        let before = before.map(|before| hex(&before));
+        let record = Manifest {
+            server: &text::server(&server),
+            server_name: self.server(&server).map_or("", |server| &server.name),
+            tools: u32::try_from(self.tools_of(server).count()).unwrap_or(u32::MAX),
+            before: before.as_deref(),
+            after: &hex(&hash),
+            tool: Some(ManifestTool {
+                name,
+                state: state.name(),
+                findings: &findings,
+            }),
+        };
+        self.write(entry, None, &Record::Manifest(record));
+    }
+}

@@ -1,0 +1,112 @@
+//! Tool hashes from configuration files. A server that has them is not trusted on first use: only
+//! these definitions are accepted without a review.
+
+use alloc::collections::BTreeSet;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+
+use crate::apply_helpers::{CommandStepResult, within};
+use crate::audit::entry::Entry;
+use crate::audit::{describe, text};
+use crate::command::{Inventory, ServerId, ToolHashes};
+use crate::dispatch::tools::ToolTables;
+use crate::effects::CommandResult;
+use crate::rows::Row;
+use crate::rows::tools::{PinnedHashes, ToolRow};
+use crate::{State, limits};
+
+impl ToolTables {
+    pub(crate) fn insert_pinned(&mut self, row: PinnedHashes) -> ToolRow {
+        let server = row.server;
+        self.pinned.insert(server, row);
+        ToolRow::Pinned(server)
+    }
+}
+
+impl State {
+    /// The hashes that were set in advance for a server, if any were.
+    #[must_use]
+    pub fn pinned_hashes(&self, server: ServerId) -> Option<&ToolHashes> {
+        self.tools.pinned.get(&server).map(|row| &row.hashes)
+    }
+
+    /// The hashes of all definitions that are accepted, or will be when the server lists them.
+    #[must_use]
+    pub fn accepted_hashes(&self, server: ServerId) -> ToolHashes {
+        let mut hashes = self.pinned_hashes(server).cloned().unwrap_or_default();
+        for tool in self.tools_of(server) {
+            for definition in self.accepted_of(tool) {
+                let of_tool = hashes.entry(tool.name.clone()).or_default();
+                of_tool.insert(definition.hash);
+            }
+        }
+        hashes
+    }
+
+    pub(crate) fn tools_pin(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        server: ServerId,
+        hashes: ToolHashes,
+    ) -> CommandStepResult {
+        let name = self.server(&server).map(|server| server.name.clone());
+        let name = name.ok_or(CommandResult::NotFound)?;
+        within("tools", hashes.len(), limits::TOOLS)?;
+        for (tool, of_tool) in &hashes {
+            within("tool", tool.len(), limits::TOOL_NAME_BYTES)?;
+            within("hashes of a tool", of_tool.len(), limits::TOOL_HASHES)?;
+        }
+        let count = |all: &ToolHashes| {
+            let count: usize = all.values().map(BTreeSet::len).sum();
+            describe::single("hashes", count.to_string())
+        };
+        let fields = (count(&self.accepted_hashes(server)), count(&hashes));
+        let (first, target) = (self.next_index(entry), text::server(&server));
+        self.described_record(entry, (actor, "tools_pin"), (&target, &name), &fields);
+        let is_pinned =
+            |tool: &str, hash: &[u8; 32]| hashes.get(tool).is_some_and(|all| all.contains(hash));
+        let tools = self.tools_of(server).map(|tool| tool.name.clone());
+        let tools: Vec<String> = tools.collect();
+        self.accept_where(entry, actor, server, tools.clone(), is_pinned);
+        for tool in tools {
+            self.withdraw_where(entry, actor, (server, &tool), |hash| {
+                !is_pinned(&tool, hash)
+            });
+        }
+        let old = self.inventory(server);
+        let first_list_ends = Some(old.first_list_ends.map_or(entry.t, |end| end.min(entry.t)));
+        let inventory = Inventory {
+            first_list_ends,
+            ..old
+        };
+        self.decided_on(entry, inventory);
+        entry.touch(Row::Tools(
+            self.tools.insert_pinned(PinnedHashes { server, hashes }),
+        ));
+        Ok(self.recorded_since(entry, first))
+    }
+
+    /// Puts accepted definitions of a tool back into quarantine.
+    fn withdraw_where(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        (server, name): (ServerId, &str),
+        is_withdrawn: impl Fn(&[u8; 32]) -> bool,
+    ) {
+        let tool = self.tool(server, name).into_iter();
+        let accepted = tool.flat_map(|tool| self.accepted_of(tool));
+        let accepted = accepted.map(|one| one.hash).filter(is_withdrawn);
+        for hash in accepted.collect::<Vec<_>>() {
+            let mut pins = self.pins(server, name.into(), entry.t);
+            pins.withdraw(&hash);
+            let fields = (describe::digest(Some(&hash)), describe::digest(None));
+            let object = (&*text::server(&server), name);
+            self.described_record(entry, (actor, "tools_withdraw"), object, &fields);
+            // Record the state of the definition that the tool's callers receive.
+            let listed = pins.tool.listed().map(|one| one.hash);
+            self.pins_put(entry, pins, listed);
+        }
+    }
+}

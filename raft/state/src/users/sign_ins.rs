@@ -1,0 +1,300 @@
+//! The life cycle of an SSO sign-in: authorization code, token refreshes and end.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::entry::Entry;
+use crate::audit::text;
+use crate::command::{
+    AuthorizationCode, GrantId, GrantPut, Micros, ServerId, SignInEnd, SignInId, SignInTerms,
+    SignedIn, SsoUser, TokenHash,
+};
+use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables};
+use crate::effects::{Bound, CommandResult};
+use crate::rows::oauth::{OAuthRow, SignIn};
+use crate::rows::{Grant, Row, SenderRow};
+use crate::{State, limits};
+
+/// The placeholder token hash of an SSO grant. No token hashes to it.
+const NO_TOKEN: TokenHash = TokenHash([0; 32]);
+
+impl Grant {
+    /// Whether the grant was created by SSO, and so has no token of its own.
+    #[must_use]
+    pub fn is_of_sign_ins(&self) -> bool {
+        self.token == NO_TOKEN
+    }
+}
+
+impl OAuthTables {
+    pub(crate) fn insert_code(&mut self, code: AuthorizationCode) -> OAuthRow {
+        let id = code.id;
+        self.by_end.insert((code.until, id));
+        self.codes.insert(id, code);
+        OAuthRow::Code(id)
+    }
+
+    pub(crate) fn insert_sign_in(&mut self, sign_in: SignIn) -> OAuthRow {
+        let id = sign_in.id;
+        self.remove_sign_in(id);
+        self.by_end.insert((sign_in.ends, id));
+        self.by_grant.insert((sign_in.grant, id));
+        self.sign_ins.insert(id, sign_in);
+        OAuthRow::SignIn(id)
+    }
+
+    fn remove_sign_in(&mut self, id: SignInId) -> Option<SignIn> {
+        let old = self.sign_ins.remove(&id)?;
+        self.by_end.remove(&(old.ends, id));
+        self.by_grant.remove(&(old.grant, id));
+        Some(old)
+    }
+
+    fn of_grant(&self, grant: GrantId) -> Vec<SignInId> {
+        let all = (grant, SignInId([0; 12]))..=(grant, SignInId([u8::MAX; 12]));
+        self.by_grant.range(all).map(|(_, id)| *id).collect()
+    }
+}
+
+impl State {
+    /// An authorization code that has not been redeemed. It may have expired.
+    #[must_use]
+    pub fn code(&self, id: &SignInId) -> Option<&AuthorizationCode> {
+        self.oauth.codes.get(id)
+    }
+
+    /// A sign-in that has not been ended. It may have expired.
+    #[must_use]
+    pub fn sign_in(&self, id: &SignInId) -> Option<&SignIn> {
+        self.oauth.sign_ins.get(id)
+    }
+
+    pub fn sign_ins(&self) -> impl Iterator<Item = &SignIn> {
+        self.oauth.sign_ins.values()
+    }
+
+    /// Whether the sign-in covers this grant, has not expired, and was admitted by the active SSO
+    /// rules.
+    #[must_use]
+    pub fn is_signed_in(&self, under: SignedIn, grant: &GrantId, now: Micros) -> bool {
+        let covers = |own: GrantId| {
+            own == *grant || self.parent_of(grant).is_some_and(|parent| parent.id == own)
+        };
+        let lasts = |sign_in: &SignIn| covers(sign_in.grant) && now < sign_in.ends;
+        self.sign_in(&under.id).is_some_and(lasts) && self.are_rules(under.rules)
+    }
+
+    pub(crate) fn are_rules(&self, revision: u64) -> bool {
+        self.sign_in_rules()
+            .is_some_and(|rules| rules.revision == revision)
+    }
+
+    pub(crate) fn check_code(
+        &self,
+        sso_user: &SsoUser,
+        code: &AuthorizationCode,
+    ) -> Result<(), CommandResult> {
+        within("client", code.client_name.len(), limits::ADDRESS_BYTES)?;
+        self.check_unbarred(sso_user, &code.server)?;
+        if self.code(&code.id).is_some() || self.sign_in(&code.id).is_some() {
+            return Err(CommandResult::Conflict { revision: 0 });
+        }
+        if self.oauth.by_end.len() >= limits::SIGN_INS {
+            return Err(CommandResult::Full(Bound::SignIns));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn code_put(
+        &mut self,
+        entry: &mut Entry,
+        code: AuthorizationCode,
+    ) -> CommandStepResult {
+        let sso_user = self.sso_user(&code.owner).ok_or(CommandResult::NotFound)?;
+        self.check_code(sso_user, &code)?;
+        entry.touch(Row::OAuth(self.oauth.insert_code(code)));
+        Ok(DONE)
+    }
+
+    pub(crate) fn remove_code(&mut self, entry: &mut Entry, id: SignInId) {
+        if let Some(code) = self.oauth.codes.remove(&id) {
+            self.oauth.by_end.remove(&(code.until, id));
+            entry.touch(Row::OAuth(OAuthRow::Code(id)));
+        }
+    }
+
+    pub(crate) fn redeem(
+        &mut self,
+        entry: &mut Entry,
+        id: SignInId,
+        proof: TokenHash,
+        new_grant: GrantId,
+        terms: SignInTerms,
+    ) -> CommandStepResult {
+        if self.sign_in(&id).is_some_and(|begun| begun.proof == proof) {
+            self.end_sign_in(entry, GATEWAY_ACTOR, id, SignInEnd::Reused);
+            return Ok(CommandResult::NotFound);
+        }
+        let code = self
+            .code(&id)
+            .filter(|code| code.proof == proof && entry.t < code.until);
+        let code = code.ok_or(CommandResult::NotFound)?.clone();
+        if !self.are_rules(terms.tokens.rules) {
+            return Err(CommandResult::Stale);
+        }
+        let grant = self.sso_user_grant(
+            entry,
+            &code.owner,
+            code.server,
+            new_grant,
+            Some(terms.policy),
+        )?;
+        self.remove_code(entry, id);
+        let others = self.oauth.of_grant(grant);
+        let idlest = others
+            .iter()
+            .min_by_key(|id| self.sign_in(id).map(SignIn::used));
+        if let Some(idlest) = idlest.filter(|_| others.len() >= limits::SIGN_INS_PER_GRANT) {
+            self.end_sign_in(entry, GATEWAY_ACTOR, *idlest, SignInEnd::Expired);
+        }
+        let sign_in = SignIn {
+            id,
+            grant,
+            proof,
+            client: code.client,
+            client_name: code.client_name,
+            tokens: Vec::from([terms.tokens]),
+            created: entry.t,
+            ends: terms.ends,
+        };
+        entry.touch(Row::OAuth(self.oauth.insert_sign_in(sign_in)));
+        Ok(self.admin_record(
+            entry,
+            GATEWAY_ACTOR,
+            "sign_in",
+            &text::sign_in(&id),
+            &code.owner,
+        ))
+    }
+
+    /// Creates or updates the user's SSO grant for a server, with this policy. `new` is the ID for
+    /// a new grant.
+    pub(crate) fn sso_user_grant(
+        &mut self,
+        entry: &mut Entry,
+        owner: &str,
+        server: ServerId,
+        new: GrantId,
+        policy: Option<String>,
+    ) -> Result<GrantId, CommandResult> {
+        let mut sso_user = self.sso_user(owner).ok_or(CommandResult::NotFound)?.clone();
+        self.check_unbarred(&sso_user, &server)?;
+        let (name, policy) = match self.server(&server) {
+            Some(server) => (&*server.name, policy),
+            None if server == ServerId::ALL => ("all", None),
+            None => return Err(CommandResult::NotFound),
+        };
+        let old = sso_user.grants.get(&server).and_then(|id| self.grant(id));
+        let grant = old.map_or(new, |old| old.id);
+        let put = GrantPut {
+            actor: GATEWAY_ACTOR.into(),
+            grant,
+            label: format!("{name}-{}", text::grant(&grant)),
+            owner: Some(sso_user.owner.clone()),
+            server,
+            policy,
+            token: NO_TOKEN,
+            not_before: None,
+            expires: None,
+            expected: old.map_or(0, |old| old.revision),
+        };
+        applied(self.grant_put(entry, put))?;
+        if sso_user.grants.insert(server, grant).is_none() {
+            entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        }
+        Ok(grant)
+    }
+
+    /// Returns `Stale` if another refresh, or a change of the SSO rules, came first.
+    pub(crate) fn refresh(
+        &mut self,
+        entry: &mut Entry,
+        id: SignInId,
+        presented: TokenHash,
+        terms: SignInTerms,
+    ) -> CommandStepResult {
+        let sign_in = self.sign_in(&id).filter(|sign_in| entry.t < sign_in.ends);
+        let mut sign_in = sign_in.ok_or(CommandResult::NotFound)?.clone();
+        let newest = sign_in.tokens.last().map(|pair| pair.refresh);
+        if newest != Some(presented) || !self.are_rules(terms.tokens.rules) {
+            return Err(CommandResult::Stale);
+        }
+        let grant = self.grant(&sign_in.grant).ok_or(CommandResult::NotFound)?;
+        let (owner, server) = (grant.owner.clone().unwrap_or_default(), grant.server);
+        self.sso_user_grant(entry, &owner, server, sign_in.grant, Some(terms.policy))?;
+        if sign_in.tokens.len() >= limits::TOKEN_PAIRS {
+            sign_in.tokens.remove(0);
+        }
+        sign_in.tokens.push(terms.tokens);
+        sign_in.ends = terms.ends;
+        entry.touch(Row::OAuth(self.oauth.insert_sign_in(sign_in)));
+        Ok(DONE)
+    }
+
+    pub(crate) fn end_sign_in(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        id: SignInId,
+        why: SignInEnd,
+    ) -> CommandResult {
+        let Some(ended) = self.oauth.remove_sign_in(id) else {
+            return CommandResult::NotFound;
+        };
+        entry.touch(Row::OAuth(OAuthRow::SignIn(id)));
+        self.senders.remove(entry, SenderRow::Key(id));
+        let action = match why {
+            SignInEnd::Asked => "sign_in_end",
+            SignInEnd::Closed => "sign_in_closed",
+            SignInEnd::Denied => "sign_in_denied",
+            SignInEnd::Expired => "sign_in_expired",
+            SignInEnd::Reused => "sign_in_reused",
+        };
+        let owner = self
+            .grant(&ended.grant)
+            .and_then(|grant| grant.owner.clone());
+        self.admin_record(
+            entry,
+            actor,
+            action,
+            &text::sign_in(&id),
+            &owner.unwrap_or_default(),
+        )
+    }
+
+    pub(crate) fn end_sign_ins(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        grant: GrantId,
+        why: SignInEnd,
+    ) {
+        for id in self.oauth.of_grant(grant) {
+            self.end_sign_in(entry, actor, id, why);
+        }
+    }
+
+    /// Removes a batch of expired authorization codes and sign-ins.
+    pub(crate) fn forget_sign_ins(&mut self, entry: &mut Entry) {
+        for _ in 0..limits::FORGET_SIGN_INS {
+            let first = self.oauth.by_end.first().copied();
+            let Some((_, id)) = first.filter(|(end, _)| *end <= entry.t) else {
+                return;
+            };
+            self.remove_code(entry, id);
+            self.end_sign_in(entry, GATEWAY_ACTOR, id, SignInEnd::Expired);
+        }
+    }
+}

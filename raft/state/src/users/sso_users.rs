@@ -1,0 +1,327 @@
+//! SSO rules, and the users who have signed in, were removed, or were allowed again.
+
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+
+use sha2::{Digest as _, Sha256};
+
+use super::names::{USER_KEYS, UserKey};
+use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::describe;
+use crate::audit::entry::Entry;
+use crate::command::{GrantId, OAUTH, ServerId, SsoUser, SsoUserPut, Subject, USER_IDS};
+use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables};
+use crate::effects::{Bound, CommandResult, Unauthorised};
+use crate::grants::lifecycle::AdminChange;
+use crate::rows::Row;
+use crate::rows::oauth::{OAuthRow, SignInRules};
+use crate::{State, limits};
+
+const BARRED: CommandResult = CommandResult::Unauthorised(Unauthorised::Revoked);
+
+impl OAuthTables {
+    pub(crate) fn insert_sso_user(&mut self, sso_user: SsoUser) -> OAuthRow {
+        let owner = sso_user.owner.clone();
+        self.groups_bytes = self.groups_bytes.saturating_add(bytes(&sso_user.groups));
+        if let Some(old) = self.sso_users.insert(key(&owner), sso_user) {
+            self.groups_bytes = self.groups_bytes.saturating_sub(bytes(&old.groups));
+        }
+        OAuthRow::SsoUser(owner)
+    }
+}
+
+pub(crate) fn key(name: &str) -> (UserKey, String) {
+    (UserKey::of(name), name.into())
+}
+
+fn bytes(groups: &[String]) -> usize {
+    groups
+        .iter()
+        .map(|group| group.len().saturating_add(1))
+        .sum()
+}
+
+impl State {
+    /// The SSO rules. Without them, no user can sign in.
+    #[must_use]
+    pub fn sign_in_rules(&self) -> Option<&SignInRules> {
+        self.oauth.rules.as_ref()
+    }
+
+    /// The user of this name who has signed in, or who was removed. Of two accounts whose names
+    /// differ only in letter case, only the exact spelling finds one.
+    #[must_use]
+    pub fn sso_user(&self, owner: &str) -> Option<&SsoUser> {
+        self.oauth.sso_users.get(&key(owner)).or_else(|| {
+            let mut similar = self.sso_users_of_key(owner);
+            similar.next().filter(|_| similar.next().is_none())
+        })
+    }
+
+    fn sso_users_of_key(&self, owner: &str) -> impl Iterator<Item = &SsoUser> {
+        let (key, is_keyed) = (UserKey::of(owner), self.version() >= USER_KEYS);
+        let from = self.oauth.sso_users.range((key.clone(), String::new())..);
+        from.take_while(move |(found, _)| is_keyed && found.0 == key)
+            .map(|(_, sso_user)| sso_user)
+    }
+
+    /// All SSO users, ordered by name.
+    pub fn sso_users(&self) -> impl Iterator<Item = &SsoUser> {
+        self.oauth.sso_users.values()
+    }
+
+    /// Whether a grant that once existed is revoked. A deleted grant counts as revoked.
+    #[must_use]
+    pub fn is_revoked(&self, grant: &GrantId) -> bool {
+        self.grants
+            .get(grant)
+            .is_none_or(|grant| grant.revoked_at.is_some())
+    }
+
+    pub(crate) fn rules_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        text: String,
+    ) -> CommandStepResult {
+        within("rules", text.len(), limits::OAUTH_TEXT_BYTES)?;
+        let digest = |text: &str| -> [u8; 32] { Sha256::digest(text).into() };
+        let old = self.sign_in_rules();
+        let (before, after) = (old.map(|old| digest(&old.text)), Some(digest(&text)));
+        let changed = before != after;
+        let revision = old
+            .map_or(0, |old| old.revision)
+            .saturating_add(changed.into());
+        if changed {
+            entry.touch(Row::OAuth(OAuthRow::Rules));
+            let change = AdminChange {
+                actor,
+                action: "sign_in_rules",
+                target: "rules",
+                name: "",
+                revision,
+                before,
+                after,
+            };
+            let fields = (
+                describe::digest(before.as_ref()),
+                describe::digest(after.as_ref()),
+            );
+            self.described_change(entry, &fields, &change);
+            self.record_text(entry, "sso_rules", &digest(&text), &text);
+            self.oauth.rules = Some(SignInRules { text, revision });
+        }
+        Ok(CommandResult::Put { revision, changed })
+    }
+
+    /// `Unauthorised::Unknown`: the name belongs to another account.
+    pub(crate) fn sso_user_put(&mut self, entry: &mut Entry, put: SsoUserPut) -> CommandStepResult {
+        let owner = put.tokens.owner.clone().ok_or(CommandResult::NotFound)?;
+        self.follow_account(entry, &owner, &put)?;
+        let mut sso_user = match self.sso_user(&owner) {
+            Some(known) if known.removed => return Err(BARRED),
+            Some(known) if known.subject.as_ref() == Some(&put.subject) => known.clone(),
+            None if self.sso_users_of_key(&owner).next().is_none() => {
+                self.new_sso_user(owner, put.subject)?
+            }
+            Some(_) | None => return Err(CommandResult::Unauthorised(Unauthorised::Unknown)),
+        };
+        self.check_groups(&sso_user, &put.groups)?;
+        if let Some(code) = &put.code {
+            self.check_code(&sso_user, code)?;
+        }
+        self.check_sealed(&put.tokens)?;
+        self.register_user(entry, &sso_user.owner, sso_user.subject.as_ref());
+        applied(self.credential_put(entry, put.tokens))?;
+        (sso_user.groups, sso_user.confirmed) = (put.groups, entry.t);
+        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        if let Some(code) = put.code {
+            entry.touch(Row::OAuth(self.oauth.insert_code(code)));
+        }
+        Ok(DONE)
+    }
+
+    /// Renames the user of a known account that signs in under a new name. The tokens in `put` were
+    /// encrypted without regard to the user's stored ones, so this returns `Stale` to have them
+    /// sent again.
+    fn follow_account(
+        &mut self,
+        entry: &mut Entry,
+        name: &str,
+        put: &SsoUserPut,
+    ) -> CommandStepResult {
+        let user = self.user_of_account(&put.subject);
+        let user = user.filter(|user| !user.names.iter().any(|it| UserKey::matches(it, name)));
+        let Some(former) = user.and_then(|user| user.names.last()).cloned() else {
+            return Ok(DONE);
+        };
+        if self.knows_user(name) || self.sso_users_of_key(name).next().is_some() {
+            return Err(CommandResult::Unauthorised(Unauthorised::Unknown));
+        }
+        if let Some((sso_user, code)) = self.sso_user(&former).zip(put.code.as_ref()) {
+            self.check_code(sso_user, code)?;
+        }
+        self.user_rename(entry, GATEWAY_ACTOR, (&former, name))?;
+        Err(CommandResult::Stale)
+    }
+
+    fn new_sso_user(&self, owner: String, subject: Subject) -> Result<SsoUser, CommandResult> {
+        within("issuer", subject.issuer.len(), limits::URL_BYTES)?;
+        within("subject", subject.id.len(), limits::ADDRESS_BYTES)?;
+        if self.oauth.sso_users.len() >= limits::SSO_USERS {
+            return Err(CommandResult::Full(Bound::SsoUsers));
+        }
+        // A blocked account must not return under another name.
+        let subject = Some(subject);
+        let mut same = self.sso_users().filter(|other| other.subject == subject);
+        if same.any(|other| other.removed || other.grants.values().any(|id| self.is_revoked(id))) {
+            return Err(BARRED);
+        }
+        Ok(SsoUser {
+            owner,
+            subject,
+            ..SsoUser::default()
+        })
+    }
+
+    fn check_groups(&self, sso_user: &SsoUser, groups: &[String]) -> Result<(), CommandResult> {
+        within("groups", bytes(groups), limits::GROUPS_BYTES)?;
+        let more = bytes(groups).saturating_sub(bytes(&sso_user.groups));
+        if self.oauth.groups_bytes.saturating_add(more) > limits::ALL_GROUPS_BYTES {
+            return Err(CommandResult::Full(Bound::Groups));
+        }
+        Ok(())
+    }
+
+    /// Rejects a user who was removed, or whose grant for this server was revoked.
+    pub(crate) fn check_unbarred(
+        &self,
+        sso_user: &SsoUser,
+        server: &ServerId,
+    ) -> Result<(), CommandResult> {
+        let grant = sso_user.grants.get(server);
+        if sso_user.removed || grant.is_some_and(|grant| self.is_revoked(grant)) {
+            return Err(BARRED);
+        }
+        Ok(())
+    }
+
+    /// Updates a user's groups and confirmation time. Does nothing if the groups exceed a size
+    /// limit.
+    pub(crate) fn sso_user_confirm(&mut self, entry: &mut Entry, owner: &str, groups: Vec<String>) {
+        if let Some(mut sso_user) = self.sso_user(owner).cloned()
+            && self.check_groups(&sso_user, &groups).is_ok()
+        {
+            (sso_user.groups, sso_user.confirmed) = (groups, entry.t);
+            entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        }
+    }
+
+    pub(crate) fn sso_user_restore(
+        &mut self,
+        entry: &mut Entry,
+        sso_user: &SsoUser,
+    ) -> CommandStepResult {
+        if self.oauth.sso_users.contains_key(&key(&sso_user.owner)) {
+            return Err(CommandResult::Conflict { revision: 0 });
+        }
+        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user.clone())));
+        if !sso_user.removed || self.users_ever_named(&sso_user.owner).is_empty() {
+            self.register_sso_user(entry, sso_user);
+        }
+        Ok(DONE)
+    }
+
+    /// Blocks the name from signing in, even if it has never been used.
+    pub(crate) fn sso_user_remove(&mut self, entry: &mut Entry, owner: &str) {
+        if self.version() < OAUTH {
+            return;
+        }
+        let known = self.sso_user(owner);
+        let sso_user = SsoUser {
+            owner: known.map_or(owner, |known| &known.owner).into(),
+            subject: known.and_then(|known| known.subject.clone()),
+            removed: true,
+            ..SsoUser::default()
+        };
+        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        self.remove_codes_of(entry, owner);
+    }
+
+    pub(crate) fn rename_sso_user(&mut self, entry: &mut Entry, from: &str, to: &str) {
+        self.remove_codes_of(entry, from);
+        let stored = self.sso_user(from).map(|sso_user| key(&sso_user.owner));
+        if let Some(mut sso_user) = stored.and_then(|key| self.oauth.sso_users.remove(&key)) {
+            let groups = bytes(&sso_user.groups);
+            self.oauth.groups_bytes = self.oauth.groups_bytes.saturating_sub(groups);
+            let old = core::mem::replace(&mut sso_user.owner, to.into());
+            entry.touch(Row::OAuth(OAuthRow::SsoUser(old)));
+            entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        }
+    }
+
+    /// Removes a user's authorization codes, because the name may go to another account before they
+    /// expire.
+    fn remove_codes_of(&mut self, entry: &mut Entry, owner: &str) {
+        let codes = self.oauth.codes.values();
+        let codes = codes.filter(|code| self.is_same_user(&code.owner, owner));
+        for id in codes.map(|code| code.id).collect::<Vec<_>>() {
+            self.remove_code(entry, id);
+        }
+    }
+
+    /// Lifts a user's removal and blocked grants. A removed name is then free for any account.
+    pub(crate) fn owner_allow(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        owner: &str,
+    ) -> CommandStepResult {
+        let mut sso_user = self.sso_user(owner).ok_or(CommandResult::NotFound)?.clone();
+        let old = self.user_fields(owner);
+        let (removed, stored) = (sso_user.removed, key(&sso_user.owner));
+        if removed && sso_user.subject.is_some() && self.version() >= USER_IDS {
+            // An account that was stored under several names was removed under all of them.
+            let is_same = |other: &SsoUser| other.removed && other.subject == sso_user.subject;
+            for (_, other) in self
+                .oauth
+                .sso_users
+                .extract_if(.., |_, other| is_same(other))
+            {
+                entry.touch(Row::OAuth(OAuthRow::SsoUser(other.owner)));
+            }
+        }
+        sso_user.grants.retain(|_, grant| !self.is_revoked(grant));
+        if removed {
+            sso_user.groups.clear();
+        }
+        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        if removed {
+            self.oauth.sso_users.remove(&stored);
+        }
+        let fields = (old, self.user_fields(owner));
+        Ok(self.described_record(entry, (actor, "owner_allow"), ("people", owner), &fields))
+    }
+
+    pub(crate) fn user_fields(&self, owner: &str) -> describe::DescribedFields {
+        let sso_user = self.sso_user(owner);
+        let is_removed = sso_user.is_some_and(|sso_user| sso_user.removed);
+        let status = if is_removed { "removed" } else { "allowed" };
+        let grants = self.grants.values().filter(|grant| {
+            grant.revoked_at.is_none() && self.is_owned_by(grant.owner.as_deref(), owner)
+        });
+        let credentials = self.credentials.iter();
+        let credentials = credentials.filter(|one| self.is_owned_by(one.owner.as_deref(), owner));
+        let by_sso = sso_user
+            .into_iter()
+            .flat_map(|sso_user| sso_user.grants.values());
+        let blocked = by_sso.filter(|grant| self.is_revoked(grant));
+        Vec::from([
+            ("status", status.into()),
+            ("grants", grants.count().to_string()),
+            ("credentials", credentials.count().to_string()),
+            ("blocked_servers", blocked.count().to_string()),
+            self.user_id_field(owner),
+        ])
+    }
+}
