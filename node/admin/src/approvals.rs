@@ -3,6 +3,7 @@
 pub(crate) mod canonical;
 pub(crate) mod dev;
 pub(crate) mod handlers;
+mod plan;
 pub(crate) mod two_person;
 
 use http::StatusCode;

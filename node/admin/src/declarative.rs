@@ -1,6 +1,7 @@
 //! Configuration as code: `tollbook export`, `plan` and `apply`.
 
 pub(crate) mod describe;
+pub(crate) mod expiry;
 pub(crate) mod export;
 pub(crate) mod handlers;
 pub(crate) mod items;

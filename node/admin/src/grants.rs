@@ -1,6 +1,8 @@
 //! Grants: their tokens, servers and usage.
 
 pub(crate) mod client_config;
+mod describe;
+pub(crate) mod export;
 pub(crate) mod grant_servers;
 pub(crate) mod handlers;
 pub(crate) mod my_access;

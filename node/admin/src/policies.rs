@@ -4,7 +4,7 @@ pub(crate) mod describe;
 pub(crate) mod drafts;
 pub(crate) mod handlers;
 pub(crate) mod operations;
-pub(crate) mod plan_shadows;
+pub(crate) mod plan;
 pub(crate) mod shadows;
 pub(crate) mod trace;
 

@@ -1,7 +1,10 @@
 //! Admin roles (RBAC).
 
+pub(crate) mod describe;
+pub(crate) mod export;
 pub(crate) mod handlers;
 pub(crate) mod operations;
+mod plan;
 pub(crate) mod sso_roles;
 
 use tollbook_api as api;

@@ -14,8 +14,8 @@ use tollbook_state::command::Permission::{Administer, Monitor};
 use crate::web::route::{AdminRoute, AnyObject, get};
 use crate::web::{guard, openapi, problem, respond};
 use crate::{
-    AdminContext, approvals, audit, capture, cluster, console, credentials, declarative,
-    destinations, grants, policies, retention, roles, servers, sso, users,
+    AdminContext, approvals, audit, cluster, console, credentials, declarative, destinations,
+    grants, legal_holds, policies, roles, servers, settings, sso, users,
 };
 
 static DESCRIPTION: LazyLock<String> =
@@ -25,7 +25,7 @@ fn all() -> Vec<AdminRoute> {
     let groups = [
         approvals::routes(),
         audit::routes(),
-        capture::routes(),
+        settings::routes(),
         cluster::routes(),
         console::routes(),
         credentials::routes(),
@@ -33,7 +33,7 @@ fn all() -> Vec<AdminRoute> {
         destinations::routes(),
         grants::routes(),
         policies::routes(),
-        retention::routes(),
+        legal_holds::routes(),
         roles::routes(),
         servers::routes(),
         sso::routes(),

@@ -1,6 +1,8 @@
 //! Upstream servers, their tool definitions and their OAuth connections.
 
+mod convert;
 pub(crate) mod describe;
+pub(crate) mod export;
 pub(crate) mod handlers;
 pub(crate) mod oauth;
 pub(crate) mod operations;

@@ -2,6 +2,7 @@
 
 pub(crate) mod handlers;
 pub(crate) mod operations;
+mod plan;
 
 use tollbook_api as api;
 use tollbook_state::command::Permission::{Administer, Read};

@@ -134,3 +134,45 @@ pub struct CensusTaken {
     /// The indices of the `census` records. Empty if the cluster knows none of the grants.
     pub records: Vec<u64>,
 }
+
+/// A request for the key of one commitment of one call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OpeningOf {
+    /// Id or name of the call's grant.
+    pub grant: String,
+    /// The call's id.
+    pub call: String,
+    /// `args`, `args.<key>` or `reply`.
+    pub path: String,
+}
+
+/// The key of one commitment (keyed hash).
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Opening")]
+pub struct CommitmentOpening {
+    /// 32 bytes as hex. Anyone who has it can test guesses of the value.
+    pub opening: String,
+}
+
+/// A request to prune old records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Pruning {
+    /// Only records older than this are pruned; in microseconds since the Unix epoch.
+    pub before_us: u64,
+    /// False for a dry run.
+    pub sure: bool,
+    /// A reason to prune records although an export has not received them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skip_exports: Option<String>,
+}
+
+/// The records that were pruned, or would be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Prunable {
+    /// The index of the first record that is retained.
+    pub first_kept: u64,
+    /// The index of the audit record of the pruning; null if nothing was changed.
+    pub record: Option<u64>,
+}

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::enum_schemas::{OnChangeWord, RoleWord, TwoPersonWord};
-use crate::{DestinationConfig, GrantBinding, OnChange, StaffRole, Transport, TwoPersonMode};
+use crate::enum_schemas::RoleWord;
+use crate::nullable::or_empty;
+use crate::{DestinationConfig, GrantBinding, ServerConfig, SettingsConfig, StaffRole};
 
 /// A cluster's configuration. Objects are identified by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -58,67 +59,6 @@ pub struct Configuration {
     /// Replicated settings. One that is left out keeps its value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settings: Option<SettingsConfig>,
-}
-
-/// Deserializes null, such as a YAML section with only comments, as empty. Do not use this for a
-/// field whose absence lifts a restriction.
-fn or_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
-    from: D,
-) -> Result<T, D::Error> {
-    Option::deserialize(from).map(Option::unwrap_or_default)
-}
-
-/// An upstream server. It has either `url` or `command`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct ServerConfig {
-    /// The URL of an HTTP server.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub url: Option<String>,
-    /// `sse` for a server that has only the HTTP+SSE transport.
-    #[serde(skip_serializing_if = "Transport::is_usual")]
-    pub transport: Transport,
-    /// Headers to send. Each value is a reference, such as `Bearer {stored:NAME}`, or `text:VALUE`.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
-    pub headers: BTreeMap<String, String>,
-    /// Names of client headers to forward.
-    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_empty")]
-    pub pass_headers: Vec<String>,
-    /// Networks that the server's address must be in, such as `10.0.0.0/8`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub networks: Vec<String>,
-    /// PEM certificates of the only CAs that are trusted for this server.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ca: Option<String>,
-    /// Whether each request carries a signed assertion.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub sign_requests: bool,
-    /// `stored:NAME` of the credential with a client certificate and its key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub client_certificate: Option<String>,
-    /// The command and arguments of a stdio server.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub command: Vec<String>,
-    /// Environment variables of a stdio server, with values as for `headers`.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
-    pub env: BTreeMap<String, String>,
-    /// Directories that a stdio server may write to.
-    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_empty")]
-    pub writes: Vec<String>,
-    /// What happens when the server's tools change. The default is `hold`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<OnChangeWord>")]
-    pub on_change: Option<OnChange>,
-    /// The hashes of each tool's accepted definitions. All others are quarantined. Without this
-    /// field, accepted tools are left as they are.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tools: Option<BTreeMap<String, Vec<String>>>,
 }
 
 /// A policy. It has exactly one of these fields.
@@ -186,37 +126,6 @@ pub struct RoleConfig {
     /// As for a grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
-}
-
-/// The settings that all nodes share.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct SettingsConfig {
-    /// Which changes need two-person approval.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<TwoPersonWord>")]
-    pub two_person: Option<TwoPersonMode>,
-    /// Payload capture.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub capture: Option<CaptureConfig>,
-    /// How long audit records are retained: a duration such as `365d`, or `forever`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retention: Option<String>,
-}
-
-/// Which payloads are captured, and for how long.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct CaptureConfig {
-    /// `none`, `arguments` or `all`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub level: Option<String>,
-    /// The largest payload to store, such as `256KiB`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub limit: Option<String>,
-    /// How long payloads are retained, such as `90d`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retention: Option<String>,
 }
 
 /// The cluster's current configuration.

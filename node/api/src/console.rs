@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Finding, Grant, StaffRole, TwoPersonMode};
+use crate::{Finding, Grant, StaffRole};
 
 /// A request for a session, with a token or a code.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -98,36 +98,6 @@ pub struct PolicyDifference {
     pub pointer: Option<String>,
     /// What changes, in words.
     pub text: String,
-}
-
-/// A request to set which policy changes need two-person approval.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(rename = "SecondPersonNew")]
-pub struct TwoPersonNew {
-    /// The new setting.
-    #[schemars(with = "super::enum_schemas::TwoPersonWord")]
-    pub setting: TwoPersonMode,
-    /// The reason for changing the setting without approval; only with a data directory's
-    /// `admin.token`.
-    pub break_glass: Option<String>,
-}
-
-/// Which policy changes need two-person approval.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "SecondPersonSetting")]
-pub struct TwoPersonSetting {
-    /// The active setting.
-    #[schemars(with = "super::enum_schemas::TwoPersonWord")]
-    pub setting: TwoPersonMode,
-    /// The number of users who may approve.
-    pub approvers: usize,
-    /// When break-glass access was last used to change it.
-    pub glass_broken: Option<String>,
-    /// The reason given for that.
-    pub reason: Option<String>,
-    /// The ID of the approval request, if the requested setting is pending.
-    pub request: Option<String>,
 }
 
 /// Up to 100 grants that are not revoked, by name.

@@ -68,14 +68,6 @@ pub struct ObjectName {
     pub name: String,
 }
 
-/// How long audit records are retained.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RetentionSetting {
-    /// A duration such as `365d`, or `forever`.
-    pub retention: String,
-}
-
 /// A legal hold. It stops pruning, payload expiry and erasure.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -64,3 +64,52 @@ pub struct BackupRecorded {
     /// When the node was told of it.
     pub time: String,
 }
+
+/// The node's status.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Status")]
+pub struct HealthReport {
+    /// The log ID (origin); null before the first entry.
+    pub origin: Option<String>,
+    /// The Tollbook version.
+    pub version: String,
+    /// The newest entry that was applied: its index and term in the Raft log.
+    pub applied: u64,
+    /// See `applied`.
+    pub term: u64,
+    /// Records in the audit log.
+    pub records: u64,
+    /// How many of them the newest checkpoint covers.
+    #[serde(default)]
+    pub signed: u64,
+    /// The audit log's time.
+    pub now: String,
+    /// Servers, policies, and grants, revoked ones included.
+    pub servers: usize,
+    /// See `servers`.
+    pub policies: usize,
+    /// See `servers`.
+    pub grants: usize,
+    /// Calls that were admitted and have no outcome yet.
+    pub open_calls: usize,
+    /// The reasons why the node is not ready for calls; none if it is ready.
+    pub not_ready: Vec<String>,
+}
+
+/// The parts of a backup other than the state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupParts {
+    /// The newest signed checkpoint; none before the first.
+    pub checkpoint: Option<String>,
+    /// The node's copy of the trust file.
+    pub trust: String,
+    /// The first record index of each segment, ascending.
+    pub segments: Vec<u64>,
+    /// If records before the first segment were pruned: the Merkle tree's tile contents at that
+    /// boundary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub edge: Option<Vec<Vec<[u8; 32]>>>,
+    /// The index of the first record whose payload is retained; absent if none has expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payloads_expired_before: Option<u64>,
+}

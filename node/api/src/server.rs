@@ -1,9 +1,13 @@
-//! Admin API types for upstream servers.
+//! An upstream server in its three forms: as it is shown, as it is sent, and in configuration files.
+
+use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{HeaderReference, OAuthConnection, OnChange, StdioOptions, Transport};
+use crate::enum_schemas::OnChangeWord;
+use crate::nullable::or_empty;
+use crate::{OAuthConnection, OnChange};
 
 /// An upstream server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -52,7 +56,7 @@ pub struct Server {
     pub client_certificate: Option<String>,
     /// What happens when its tools change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<super::enum_schemas::OnChangeWord>")]
+    #[schemars(with = "Option<OnChangeWord>")]
     pub on_change: Option<OnChange>,
     /// The number of tools in its inventory.
     #[serde(default)]
@@ -70,4 +74,142 @@ pub struct Server {
     /// Warnings that do not stop it from working.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// A request to add or update a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ServerNew {
+    /// The name to give it.
+    pub name: String,
+    /// The URL; give either this or `program`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// The stdio server that each node runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "program")]
+    pub stdio: Option<StdioOptions>,
+    /// Sent with every request to an HTTP server.
+    #[serde(default)]
+    pub headers: Vec<HeaderReference>,
+    /// The transport, for an HTTP server.
+    #[serde(default, skip_serializing_if = "Transport::is_usual")]
+    pub transport: Transport,
+    /// Networks that its address must be in, as `10.0.0.0/8`; empty: any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub networks: Vec<String>,
+    /// The names of client headers to forward to an HTTP server.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pass_headers: Vec<String>,
+    /// PEM certificates of the only CAs that are trusted for it. Absent: as before. Empty: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
+    /// Whether each request carries a signed assertion. Absent: as before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sign_requests: Option<bool>,
+    /// `stored:NAME` of the credential with a client certificate and its key. Absent: as before.
+    /// Empty: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_certificate: Option<String>,
+    /// What happens when its tools change; absent: `hold` for a new server, else as before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<OnChangeWord>")]
+    pub on_change: Option<OnChange>,
+}
+
+/// An upstream server. It has either `url` or `command`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ServerConfig {
+    /// The URL of an HTTP server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// `sse` for a server that has only the HTTP+SSE transport.
+    #[serde(skip_serializing_if = "Transport::is_usual")]
+    pub transport: Transport,
+    /// Headers to send. Each value is a reference, such as `Bearer {stored:NAME}`, or `text:VALUE`.
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "or_empty"
+    )]
+    pub headers: BTreeMap<String, String>,
+    /// Names of client headers to forward.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_empty")]
+    pub pass_headers: Vec<String>,
+    /// Networks that the server's address must be in, such as `10.0.0.0/8`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub networks: Vec<String>,
+    /// PEM certificates of the only CAs that are trusted for this server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
+    /// Whether each request carries a signed assertion.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sign_requests: bool,
+    /// `stored:NAME` of the credential with a client certificate and its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_certificate: Option<String>,
+    /// The command and arguments of a stdio server.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub command: Vec<String>,
+    /// Environment variables of a stdio server, with values as for `headers`.
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "or_empty"
+    )]
+    pub env: BTreeMap<String, String>,
+    /// Directories that a stdio server may write to.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_empty")]
+    pub writes: Vec<String>,
+    /// What happens when the server's tools change. The default is `hold`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<OnChangeWord>")]
+    pub on_change: Option<OnChange>,
+    /// The hashes of each tool's accepted definitions. All others are quarantined. Without this
+    /// field, accepted tools are left as they are.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tools: Option<BTreeMap<String, Vec<String>>>,
+}
+
+/// The transport of an HTTP server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Transport {
+    /// Streamable HTTP: 2025-03-26 and later
+    #[default]
+    Http,
+    /// HTTP+SSE: 2024-11-05
+    Sse,
+}
+
+impl Transport {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
+    fn is_usual(&self) -> bool {
+        *self == Self::Http
+    }
+}
+
+/// A stdio server: a process that speaks MCP over stdin and stdout.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "Program")]
+pub struct StdioOptions {
+    /// The executable and its arguments; no shell interprets them.
+    pub command: Vec<String>,
+    /// Variables of its environment, by reference.
+    #[serde(default)]
+    pub environment: Vec<HeaderReference>,
+    /// Directories that it may write to, in addition to its own.
+    #[serde(default)]
+    pub writes: Vec<String>,
+}
+
+/// A header or environment variable, given by reference, never as the secret itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "Header")]
+pub struct HeaderReference {
+    /// The name.
+    pub name: String,
+    /// `file:PATH`, `env:VAR` or `cred:NAME`.
+    pub from: String,
 }

@@ -28,6 +28,7 @@ pub mod planted;
 mod policies;
 mod rows;
 mod servers;
+mod settings;
 mod times;
 mod users;
 pub mod windows;
@@ -66,13 +67,13 @@ pub use rows::{
 
 use tollbook_audit::Head;
 
-use self::audit::{baseline, day_keys, retention};
+use self::audit::{baseline, day_keys};
 use self::dispatch::{console, oauth, tools};
 use self::grants::{parts, senders};
 use self::servers::annotations;
 use self::servers::credentials::CredentialTables;
 use self::users::directory;
-use command::{CallId, CaptureSetting, DayKey, GrantId, Handle, JoinTokenId, LegalHold, ServerId};
+use command::{CallId, DayKey, GrantId, Handle, JoinTokenId, LegalHold, ServerId};
 use rows::{AppliedSequences, CensusProgress, ClusterRow, DayKeySweep, InputRound, StateMeta};
 
 /// Identifies an input round by its grant and the handle with which the client resumes it.
@@ -134,10 +135,9 @@ pub struct State {
     tools: tools::ToolTables,
     console: console::ConsoleTables,
     /// None until the setting is first changed.
-    capture: Option<CaptureSetting>,
+    settings: settings::SettingTables,
     payload_file: Option<PayloadFile>,
     destinations: BTreeMap<String, Destination>,
-    retention: Option<retention::RetentionRow>,
     legal_holds: BTreeMap<String, LegalHold>,
     parts: parts::PartTables,
     shadows: BTreeMap<String, ShadowPolicy>,
@@ -171,9 +171,8 @@ impl State {
             oauth: self.oauth.clone(),
             tools: self.tools.clone(),
             console: self.console.clone(),
-            capture: self.capture,
+            settings: self.settings.clone(),
             destinations: self.destinations.clone(),
-            retention: self.retention,
             parts: self.parts.clone(),
             shadows: self.shadows.clone(),
             senders: self.senders.configuration(),

@@ -7,21 +7,22 @@ use alloc::vec::Vec;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sha2::{Digest, Sha256};
+use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
 use tollbook_audit::head::HeadError;
 use tollbook_audit::{Head, hex};
 
 use crate::audit::text;
-use crate::codec::{self, CodecError};
+use crate::codec::CodecError;
 use crate::command::{Counter, GrantId, LegalHold, SIGNED_BACKUPS};
 use crate::effects::Write;
 use crate::rows::{
-    self, AppliedSequences, ClusterRow, Credential, DayKeyRow, Grant, GsRow, HandleRow, InputRound,
+    AppliedSequences, ClusterRow, Credential, DayKeyRow, Grant, GsRow, HandleRow, InputRound,
     JoinToken, ManifestRow, MetaRow, NodeBoot, OpenCall, Policy, Row, Server, SettledCall,
 };
-use crate::{Destination, DiskDayKey, ShadowPolicy, State};
+use crate::settings::SettingRow;
+use crate::{Destination, DiskDayKey, ShadowPolicy, State, codec, rows};
 
 pub use self::kinds::RowKind;
 
@@ -172,7 +173,6 @@ impl State {
     pub(crate) fn value(&self, row: &Row) -> Option<Vec<u8>> {
         match row {
             Row::Baseline => encoded(self.baseline.as_ref()),
-            Row::Capture => encoded(self.capture.as_ref()),
             Row::Census => encoded(self.census.as_ref()),
             Row::Cluster => encoded(self.stored_cluster()),
             Row::Counted(id) => self.counted.get(id).map(|gs| gs_row(*id, *gs)),
@@ -233,7 +233,7 @@ impl State {
             Row::Vault => encoded(self.vault.as_ref()),
             Row::Destination(name) => encoded(self.destinations.get(name)),
             Row::LegalHold(name) => encoded(self.legal_holds.get(name)),
-            Row::Retention => encoded(self.retention.as_ref()),
+            Row::Setting(row) => self.settings.value(*row),
             Row::Parts(grant) => encoded(self.parts.rows.get(grant)),
             Row::Shadow(name) => encoded(self.shadows.get(name)),
             Row::Sender(row) => encoded(self.senders.get(*row).as_ref()),
@@ -279,6 +279,9 @@ impl State {
         let vault = self.vault.as_ref().map(|_| Row::Vault);
         let rounds = self.rounds.keys();
         let rounds = rounds.map(|(grant, asks)| Row::Round(*grant, *asks));
+        // The state's digest depends on the order of rows, in which this setting comes earlier.
+        let is_capture = |row: &SettingRow| *row == SettingRow::Capture;
+        let (capture, settings): (Vec<_>, Vec<_>) = self.settings.rows().partition(is_capture);
         self.counters
             .keys()
             .cloned()
@@ -307,11 +310,11 @@ impl State {
             .chain(self.oauth.rows().map(Row::OAuth))
             .chain(self.tools.rows().map(Row::Tools))
             .chain(self.console.rows().map(Row::Console))
-            .chain(self.capture.map(|_| Row::Capture))
+            .chain(capture.into_iter().map(Row::Setting))
             .chain(self.payload_file.map(|_| Row::PayloadFile))
             .chain(self.destinations.keys().cloned().map(Row::Destination))
             .chain(self.legal_holds.keys().cloned().map(Row::LegalHold))
-            .chain(self.retention.map(|_| Row::Retention))
+            .chain(settings.into_iter().map(Row::Setting))
             .chain(self.parts.rows.keys().copied().map(Row::Parts))
             .chain(self.shadows.keys().cloned().map(Row::Shadow))
             .chain(self.senders.rows())
@@ -487,10 +490,6 @@ impl State {
                 self.vault = Some(row.decode()?);
                 Row::Vault
             }
-            Some(rows::CAPTURE) => {
-                self.capture = Some(row.decode()?);
-                Row::Capture
-            }
             Some(rows::DESTINATION) => {
                 let destination: Destination = row.decode()?;
                 let name = destination.name.clone();
@@ -515,10 +514,6 @@ impl State {
                 self.shadows.insert(name.clone(), shadow);
                 Row::Shadow(name)
             }
-            Some(rows::RETENTION) => {
-                self.retention = Some(row.decode()?);
-                Row::Retention
-            }
             Some(rows::BASELINE) => {
                 self.baseline = Some(row.decode()?);
                 Row::Baseline
@@ -529,19 +524,26 @@ impl State {
             }
             Some(_) | None => {
                 let key = row.key.to_vec();
-                let loaded = self.oauth.load(row.key, row.value).and_then(|of| match of {
-                    Some(of) => Ok(Some(Row::OAuth(of))),
-                    None => match self.tools.load(row.key, row.value)? {
-                        Some(of) => Ok(Some(Row::Tools(of))),
-                        None => Ok(self.console.load(row.key, row.value)?.map(Row::Console)),
-                    },
-                });
-                match loaded {
+                match self.load_into_tables(row) {
                     Ok(Some(row)) => row,
                     Ok(None) => return Err(LoadError::UnknownRow { key }),
                     Err(source) => return Err(LoadError::Value { key, source }),
                 }
             }
+        })
+    }
+
+    /// Offers a row to each group of tables that decodes its own rows.
+    fn load_into_tables(&mut self, row: &Stored<'_>) -> Result<Option<Row>, CodecError> {
+        let &Stored { key, value } = row;
+        Ok(if let Some(row) = self.oauth.load(key, value)? {
+            Some(Row::OAuth(row))
+        } else if let Some(row) = self.tools.load(key, value)? {
+            Some(Row::Tools(row))
+        } else if let Some(row) = self.settings.load(key, value)? {
+            Some(Row::Setting(row))
+        } else {
+            self.console.load(key, value)?.map(Row::Console)
         })
     }
 }

@@ -83,6 +83,7 @@ use crate::command::{
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
+use crate::settings::SettingRow;
 use crate::times::{micros, micros_option};
 
 /// The right of one agent to call one server under one policy.
@@ -528,7 +529,6 @@ pub(crate) struct AppliedSequences {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Row {
     Baseline,
-    Capture,
     Census,
     Cluster,
     Counted(GrantId),
@@ -558,7 +558,7 @@ pub(crate) enum Row {
     Vault,
     Destination(String),
     LegalHold(String),
-    Retention,
+    Setting(SettingRow),
     Parts(GrantId),
     Shadow(String),
     Sender(SenderRow),
@@ -618,9 +618,7 @@ pub(crate) const VAULT: u8 = b'y';
 pub(crate) const PAYLOAD_FILE: u8 = b'z';
 pub(crate) const DESTINATION: u8 = b'U';
 pub(crate) const LEGAL_HOLD: u8 = b'W';
-pub(crate) const RETENTION: u8 = b'X';
 pub(crate) const PARTS: u8 = b'Y';
-pub(crate) const CAPTURE: u8 = b'Z';
 pub(crate) const SHADOW: u8 = b'0';
 pub(crate) const SENDER: u8 = b'1';
 pub(crate) const ANNOTATIONS: u8 = b'2';
@@ -634,7 +632,6 @@ impl Row {
     pub(crate) fn key(&self) -> Vec<u8> {
         match self {
             Self::Baseline => joined(BASELINE, &[]),
-            Self::Capture => joined(CAPTURE, &[]),
             Self::Census => joined(CENSUS, &[]),
             Self::Cluster => joined(CLUSTER, &[]),
             Self::Counted(id) => joined(COUNTED, &id.0),
@@ -683,7 +680,7 @@ impl Row {
             Self::Vault => joined(VAULT, &[]),
             Self::Destination(name) => joined(DESTINATION, name.as_bytes()),
             Self::LegalHold(name) => joined(LEGAL_HOLD, name.as_bytes()),
-            Self::Retention => joined(RETENTION, &[]),
+            Self::Setting(row) => joined(row.prefix(), &[]),
             Self::Parts(grant) => joined(PARTS, &grant.0),
             Self::Shadow(name) => joined(SHADOW, name.as_bytes()),
             Self::Sender(row) => joined(SENDER, &row.key()),

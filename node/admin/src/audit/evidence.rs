@@ -21,7 +21,7 @@ use tollbook_upstream::vault::VaultError;
 
 use super::erasure;
 use crate::change::{checks, submit};
-use crate::retention::operations::check_prunable;
+use crate::legal_holds::operations::check_prunable;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};

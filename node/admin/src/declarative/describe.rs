@@ -5,29 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use tollbook_api::PlanAction::{Add, Change, Remove};
-use tollbook_api::{GrantBinding, GrantConfig, PlanItem};
-use tollbook_audit::hex;
+use tollbook_api::PlanItem;
 use tollbook_base::times::time;
 use tollbook_state::command::{
-    AdminCommand, CaptureSetting, Command, ConsoleCommand, ExportCommand, GrantId, GrantPut,
-    GrantRotate, LegalHold, Micros, OAuthCommand, OnChange, PartCommand, ProposedChange,
-    RoleAssignment, SenderCommand, ServerId, ToolCommand, ToolHashes, Upstream, VaultCommand,
+    AdminCommand, Command, ConsoleCommand, ExportCommand, GrantId, LegalHold, Micros, OAuthCommand,
+    PartCommand, ProposedChange, ServerId, ToolCommand, ToolHashes, VaultCommand,
 };
-use tollbook_state::{Account, Grant, State};
+use tollbook_state::{Account, State};
 
-use super::export;
-use super::items::{compared, field_lines, item, unknown, weakening};
+use super::items::{compared, field_lines, item, postponed, unknown, weakening};
 use crate::policies::describe::{PolicyTexts, sso_policies};
-use crate::servers::{self, secrets};
-use crate::{audit, destinations, retention, roles};
+use crate::{audit, destinations, roles, servers, settings};
 
 /// The state before the commands, and the objects that they add or remove.
-struct Describer<'a> {
-    state: &'a State,
+pub(crate) struct Describer<'a> {
+    pub(crate) state: &'a State,
     new_servers: BTreeMap<ServerId, &'a str>,
-    new_grants: BTreeMap<GrantId, &'a str>,
-    removed_parts: BTreeSet<(GrantId, ServerId)>,
-    policies: PolicyTexts<'a>,
+    pub(crate) new_grants: BTreeMap<GrantId, &'a str>,
+    pub(crate) removed_parts: BTreeSet<(GrantId, ServerId)>,
+    pub(crate) policies: PolicyTexts<'a>,
 }
 
 pub(crate) fn plan(state: &State, commands: &[Command]) -> Vec<PlanItem> {
@@ -58,30 +54,8 @@ pub(crate) fn plan(state: &State, commands: &[Command]) -> Vec<PlanItem> {
     items.collect()
 }
 
-/// The field of a server's definition that a plan would not show in full, if there is one.
-pub(crate) fn hidden_field(upstream: &Upstream) -> Option<String> {
-    let mut config = export::server(upstream, OnChange::Hold);
-    let variables = if let Upstream::Stdio { environment, .. } = upstream {
-        environment.len()
-    } else {
-        0
-    };
-    if config.headers.len() < upstream.headers().len() {
-        Some("headers".to_owned())
-    } else if config.env.len() < variables {
-        Some("env".to_owned())
-    } else {
-        secrets::hide(&mut config).pop().map(|path| path.join("."))
-    }
-}
-
 fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_default()
-}
-
-/// Formats the end of a period that starts only when the change is approved.
-fn postponed(end: Micros) -> String {
-    format!("{}, plus the time that this request waits", time(end))
 }
 
 fn pruning(before: u64, since: Option<Micros>) -> PlanItem {
@@ -112,6 +86,9 @@ impl Describer<'_> {
         if let Some((put, mode)) = servers::operations::put_by(command) {
             return Some(servers::describe::server(self.state, put, mode));
         }
+        if let Some(item) = settings::describe(self.state, command) {
+            return Some(item);
+        }
         let plain = |action, kind, name: &str| item(action, kind, name, Vec::new());
         Some(match command {
             Command::ServerRemove { server, .. } => {
@@ -131,7 +108,6 @@ impl Describer<'_> {
                 ];
                 item(Add, "join token", "", details)
             }
-            Command::CapturePut { setting, .. } => self.capture(*setting),
             Command::Erase { grant, day, .. } => {
                 audit::describe::of_grant(self.state, *grant, *day)
             }
@@ -183,7 +159,7 @@ impl Describer<'_> {
     fn tools(&self, command: &ToolCommand) -> PlanItem {
         match command {
             ToolCommand::RolePut { staff, .. } => {
-                self.role(staff, self.state.role_servers(&staff.user))
+                roles::describe::role(self.state, staff, self.state.role_servers(&staff.user))
             }
             ToolCommand::RoleRemove { user, .. } if self.state.has_role_rules() => {
                 let rules = self.sso_rules().unwrap_or_default();
@@ -252,7 +228,9 @@ impl Describer<'_> {
 
     fn admin(&self, command: &AdminCommand) -> PlanItem {
         match command {
-            AdminCommand::RoleAssign { role, .. } => self.role(&role.staff, &role.servers),
+            AdminCommand::RoleAssign { role, .. } => {
+                roles::describe::role(self.state, &role.staff, &role.servers)
+            }
             AdminCommand::UserRename { from, to, .. } => {
                 item(Change, "user", from, vec![format!("name: {from} -> {to}")])
             }
@@ -283,19 +261,6 @@ impl Describer<'_> {
                 let settings =
                     field_lines(&old.map(|old| destinations::operations::config(&old.settings)));
                 weakening("destination", name, "nothing more is sent to it", settings)
-            }
-            ExportCommand::RetentionPut { retention_us, .. } => {
-                let [old, new] = [self.state.retention_us(), *retention_us];
-                let line = format!(
-                    "{} -> {}",
-                    retention::operations::written(old),
-                    retention::operations::written(new)
-                );
-                let mut item = item(Change, "setting", "retention", vec![line]);
-                item.widens = new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX);
-                let result = "older audit records are deleted permanently";
-                item.details.extend(item.widens.then(|| result.to_owned()));
-                item
             }
             ExportCommand::HoldPut { hold, .. } => PlanItem {
                 widens: false,
@@ -340,169 +305,15 @@ impl Describer<'_> {
         servers::describe::pinned(self.state, server, self.server_name(&server), new)
     }
 
-    fn server_name(&self, id: &ServerId) -> &str {
+    pub(crate) fn server_name(&self, id: &ServerId) -> &str {
         let stored = self.state.server(id).map(|server| &*server.name);
         self.new_servers.get(id).copied().or(stored).unwrap_or("?")
     }
 
-    fn grant_name(&self, id: &GrantId) -> String {
+    pub(crate) fn grant_name(&self, id: &GrantId) -> String {
         let by_id = || String::from_utf8_lossy(&id.0).into_owned();
         let stored = self.state.grant(id).map(|one| &*one.label);
         let name = stored.or_else(|| self.new_grants.get(id).copied());
         name.map_or_else(by_id, str::to_owned)
-    }
-
-    fn sender(&self, command: &SenderCommand) -> PlanItem {
-        let SenderCommand::Bind { grant, binding, .. } = command else {
-            return unknown();
-        };
-        let old = self.state.binding(grant).map(GrantBinding::from);
-        PlanItem {
-            widens: old.is_some(),
-            ..compared(
-                "binding of grant",
-                &self.grant_name(grant),
-                old.as_ref(),
-                &binding.into(),
-            )
-        }
-    }
-
-    fn grant(&self, put: &GrantPut) -> PlanItem {
-        let old = self.state.grant(&put.grant);
-        let new = GrantConfig {
-            server: Some(&put.server)
-                .filter(|id| **id != ServerId::ALL)
-                .map_or("", |id| self.server_name(id))
-                .to_owned(),
-            servers: None,
-            policy: put.policy.clone(),
-            owner: put.owner.clone(),
-            expires: put.expires.map(time),
-            // A change of the binding is an item of its own.
-            binding: None,
-        };
-        let before = old.map(|old| GrantConfig {
-            binding: None,
-            ..export::own_terms(self.state, old)
-        });
-        let mut item = compared("grant", &put.label, before.as_ref(), &new);
-        let is_wider = old.is_none_or(|old| old.policy != put.policy || put.expires > old.expires);
-        item.widens = false;
-        if let Some(policy) = put.policy.as_ref().filter(|_| is_wider) {
-            item.widens = true;
-            self.policies.attach(&mut item, policy);
-            let former = old.and_then(|old| old.policy.as_ref());
-            if let Some(former) = former.filter(|former| *former != policy) {
-                self.policies.attach_differences(&mut item, former, policy);
-            }
-        }
-        if let Some(old) = old.filter(|old| put.expires > old.expires) {
-            self.further_servers(&mut item, old);
-        }
-        item
-    }
-
-    /// Adds the other servers that a grant's token gives access to, unless the plan has items for
-    /// them.
-    fn further_servers(&self, item: &mut PlanItem, grant: &Grant) {
-        for (_, part) in self.state.parts_of(grant) {
-            if part.id != grant.id
-                && !self.new_grants.contains_key(&part.id)
-                && !self.removed_parts.contains(&(grant.id, part.server))
-                && let Some(policy) = &part.policy
-            {
-                let server = self.server_name(&part.server);
-                item.details
-                    .push(format!("also for server {server}, under policy {policy}"));
-                item.widens = true;
-                self.policies.attach(item, policy);
-            }
-        }
-    }
-
-    fn rotation(&self, rotate: &GrantRotate) -> PlanItem {
-        let details = vec![
-            "a new token, which the author has".to_owned(),
-            format!("the old token expires: {}", postponed(rotate.overlap_until)),
-        ];
-        let mut item = item(Change, "grant", &self.grant_name(&rotate.grant), details);
-        if let Some(grant) = self.state.grant(&rotate.grant) {
-            item.details
-                .extend(field_lines(&export::grant(self.state, grant)));
-            let parts = self.state.parts_of(grant);
-            for policy in parts.filter_map(|(_, part)| part.policy.as_ref()) {
-                self.policies.attach(&mut item, policy);
-            }
-        }
-        item
-    }
-
-    fn part(&self, command: &PartCommand) -> Option<PlanItem> {
-        let name =
-            |grant, server| format!("{}: {}", self.grant_name(grant), self.server_name(server));
-        Some(match command {
-            PartCommand::Add {
-                grant,
-                owner,
-                part,
-                prefix,
-                ..
-            } => {
-                let action = if part.id == *grant { Change } else { Add };
-                let terms = json!({"owner": owner, "policy": part.policy, "prefix": prefix});
-                let mut item = item(
-                    action,
-                    "server of grant",
-                    &name(grant, &part.server),
-                    field_lines(&terms),
-                );
-                item.widens = action == Add && part.policy.is_some();
-                if let Some(policy) = part.policy.as_ref().filter(|_| action == Add) {
-                    self.policies.attach(&mut item, policy);
-                }
-                item
-            }
-            PartCommand::Remove { grant, server, .. } => {
-                item(Remove, "server of grant", &name(grant, server), Vec::new())
-            }
-            PartCommand::SsoServers { .. } => return None,
-        })
-    }
-
-    fn role(&self, staff: &RoleAssignment, servers: &[String]) -> PlanItem {
-        let old = self.state.role_assignment_of(&staff.user);
-        let old_servers = self.state.role_servers(&staff.user);
-        let before = old.map(|old| export::role(old, old_servers));
-        let mut item = compared(
-            "role",
-            &staff.user,
-            before.as_ref(),
-            &export::role(staff, servers),
-        );
-        if roles::operations::is_usable(staff.token)
-            && old.is_none_or(|old| old.token != staff.token)
-        {
-            // The approver can ask the user whether this is the hash of their own token.
-            item.details
-                .push(format!("token hash: {}", hex(&staff.token.0)));
-        } else if let Some(old) = old {
-            item.widens =
-                old.role != staff.role || old_servers != servers || old.expires < staff.expires;
-        }
-        item
-    }
-
-    fn capture(&self, new: CaptureSetting) -> PlanItem {
-        let old = self.state.capture();
-        let (before, after) = (Some(export::capture(old)), export::capture(new));
-        let mut item = compared("setting", "capture", before.as_ref(), &after);
-        let is_shorter = new.retention_us < old.retention_us;
-        if is_shorter {
-            item.details
-                .push("older payloads are deleted for good".to_owned());
-        }
-        item.widens = is_shorter || new.level < old.level || new.limit_bytes < old.limit_bytes;
-        item
     }
 }

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::Value;
 
-use tollbook_api::PlanAction::{self, Add, Change, Remove};
-use tollbook_api::PlanItem;
+use tollbook_api::PlanAction::{Add, Change, Remove};
+use tollbook_api::{PlanAction, PlanItem};
+use tollbook_base::times::time;
+use tollbook_state::command::Micros;
 
 /// A field's path, and its position if it is in a list of rules, whose order matters.
 type FieldPlace = (String, Option<usize>);
@@ -102,4 +104,9 @@ fn flatten(path: &str, value: &Value, fields: &mut BTreeMap<FieldPlace, String>)
             fields.insert((path.to_owned(), None), value.to_string());
         }
     }
+}
+
+/// Formats the end of a period that starts only when the change is approved.
+pub(crate) fn postponed(end: Micros) -> String {
+    format!("{}, plus the time that this request waits", time(end))
 }

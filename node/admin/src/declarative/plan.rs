@@ -5,23 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest as _, Sha256};
 
-use tollbook_api::{
-    CaptureChange, CaptureConfig, Configuration, ConfigurationPlan, Finding, IssuedGrant,
-    PlanRequest, Severity,
-};
+use tollbook_api::{Configuration, ConfigurationPlan, Finding, IssuedGrant, PlanRequest, Severity};
 use tollbook_audit::hex;
-use tollbook_base::units::{read_duration, read_size};
 use tollbook_control::config::StdioMode;
 use tollbook_identity::oauth::rules::Rules;
-use tollbook_state::command::{
-    ChangeKind, Command, ConsoleCommand, Micros, ProposedChange, ServerId, TwoPersonMode,
-};
+use tollbook_state::command::{Command, Micros, ServerId};
 use tollbook_state::{State, limits};
 use tollbook_upstream::with_causes;
 
 use super::describe;
-use crate::capture;
 use crate::change::keys::KeysNeeded;
+use crate::settings;
 use crate::web::problem::AdminApiError;
 
 /// The maximum number of errors in one response.
@@ -85,10 +79,10 @@ pub(crate) fn plan(
     planner.grants();
     planner.roles();
     planner.sso();
-    planner.unlisted_objects();
-    planner.capture();
+    planner.unlisted_policies();
+    planner.unlisted_servers();
     planner.destinations();
-    planner.retention();
+    settings::plan(&mut planner);
     planner.check_approvers();
     planner.two_person(|new, old| new > old);
     if planner.errors.is_empty() {
@@ -210,6 +204,15 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// An object that the files do not have is removed only with `prune`.
+    pub(crate) fn unlisted(&mut self, kind: &str, name: &str, remove: Command) {
+        if self.request.prune {
+            self.push(remove);
+        } else {
+            self.planned.plan.unmanaged.push(format!("{kind} {name}"));
+        }
+    }
+
     fn missing(&mut self, path: &[&str], (kind, list): (&str, &str), name: &str, is_stored: bool) {
         let why = if is_stored {
             "is not in the files, so `--prune` would remove it"
@@ -221,73 +224,6 @@ impl<'a> Planner<'a> {
             format!("{kind} `{name}` {why}; add it under `{list}`"),
         );
     }
-
-    fn two_person(&mut self, is_due: fn(TwoPersonMode, TwoPersonMode) -> bool) {
-        let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
-        if let Some(mode) = wanted.filter(|mode| is_due(*mode, self.state.two_person())) {
-            let change = ProposedChange::Setting(self.actor(), mode);
-            self.push(ConsoleCommand::Propose(
-                String::new(),
-                change,
-                ChangeKind::Change,
-            ));
-        }
-    }
-
-    /// Rejects files that would leave too few approvers for two-person approval.
-    fn check_approvers(&mut self) {
-        let old = self.state.two_person();
-        let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
-        let (mode, left) = (wanted.unwrap_or(old), self.approvers_afterwards());
-        let is_worse = mode > old || left < self.state.approvers().count();
-        if mode != TwoPersonMode::Never && left < 2 && is_worse {
-            let message = "two-person approval requires at least two approvers whose roles have \
-                           not expired; add them under `roles`";
-            let path: &[&str] = if wanted.is_some() {
-                &["settings", "two_person"]
-            } else {
-                &["roles"]
-            };
-            self.error(path, message.to_owned());
-        }
-    }
-
-    fn capture(&mut self) {
-        let Some(wanted) = self
-            .wanted
-            .settings
-            .as_ref()
-            .and_then(|all| all.capture.as_ref())
-        else {
-            return;
-        };
-        let put =
-            capture_change(wanted).and_then(|change| capture::operations::put(self.state, &change));
-        if let Some((setting, keys)) = self.at(&["settings", "capture"], put)
-            && setting != self.state.capture()
-        {
-            self.planned.keys.add(keys);
-            let actor = self.actor();
-            self.push(Command::CapturePut { actor, setting });
-        }
-    }
-}
-
-fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminApiError> {
-    let limit = wanted.limit.as_deref().map(|text| {
-        read_size(text).ok_or(AdminApiError::Capture(
-            "`limit` must be a size such as `256KiB`",
-        ))
-    });
-    let retention = wanted.retention.as_deref().map(|text| {
-        let wrong = AdminApiError::Capture("`retention` must be a duration such as `90d`");
-        read_duration(text).map(|time| time.as_secs()).ok_or(wrong)
-    });
-    Ok(CaptureChange {
-        level: wanted.level.clone(),
-        limit_bytes: limit.transpose()?,
-        retention_seconds: retention.transpose()?,
-    })
 }
 
 /// Builds a JSON Pointer (RFC 6901).

@@ -1,10 +1,9 @@
-//! Plans destinations and the audit log's retention.
+//! Plans destinations.
 
 use tollbook_state::command::ExportCommand;
 
 use super::operations;
 use crate::declarative::plan::Planner;
-use crate::retention;
 
 impl Planner<'_> {
     pub(crate) fn destinations(&mut self) {
@@ -28,16 +27,6 @@ impl Planner<'_> {
                 let (actor, name) = (self.actor(), stored.name.clone());
                 let remove = ExportCommand::DestinationRemove { actor, name };
                 self.unlisted("destination", &stored.name, remove.into());
-            }
-        }
-    }
-
-    pub(crate) fn retention(&mut self) {
-        let settings = self.wanted.settings.as_ref();
-        if let Some(wanted) = settings.and_then(|all| all.retention.as_deref()) {
-            let put = retention::operations::put(self.state, &self.context.actor, wanted);
-            if let Some(Some(put)) = self.at(&["settings", "retention"], put) {
-                self.push(put);
             }
         }
     }

@@ -1,69 +1,18 @@
-//! Plans grants, role assignments and the SSO rules.
+//! Plans grants.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use serde_json::{Value, json};
-
-use tollbook_api::{GrantConfig, IssuedGrant, RoleConfig};
-use tollbook_audit::evidence::{TimeInput, span};
-use tollbook_base::times::{after, time};
-use tollbook_state::command::{
-    Command, GrantId, Micros, OAuthCommand, Permission, RoleAssignment, ServerId, ToolCommand,
-};
-use tollbook_state::{Grant, UserKey};
+use tollbook_api::{GrantConfig, IssuedGrant};
+use tollbook_base::times::time;
+use tollbook_state::Grant;
+use tollbook_state::command::{Command, GrantId, Micros, ServerId};
 
 use super::grant_servers::{PartPlan, PartTerms};
-use super::operations::{self, GrantTerms};
-use crate::change::checks;
-use crate::change::keys::KeysNeeded;
-use crate::declarative::export;
+use super::operations::GrantTerms;
+use super::{export, operations};
+use crate::declarative::expiry::WantedExpiry;
 use crate::declarative::plan::Planner;
 use crate::web::problem::AdminApiError;
-use crate::{roles, sso};
-
-/// Plans warn about a role that expires within this time.
-const ROLE_NOTICE: Duration = Duration::from_hours(14 * 24);
-
-/// When a grant or a role expires.
-#[derive(Clone, Copy)]
-struct WantedExpiry {
-    at: Micros,
-    /// Whether the file gives a date. A duration applies only when the object is created.
-    is_fixed: bool,
-}
-
-impl WantedExpiry {
-    /// Unlike a single command, a file may have a date that has passed since it was written.
-    fn read(text: Option<&str>, now: Micros) -> Result<Self, AdminApiError> {
-        let text = text.unwrap_or("90d");
-        let is_date = text
-            .trim()
-            .starts_with(|letter: char| letter.is_ascii_digit())
-            && text.contains('-');
-        let (at, is_fixed) = match (span(text), TimeInput::read_at(text, now)) {
-            (Some(life), _) if life > 0 => (Micros(now.0.saturating_add(life)), false),
-            (None, Ok(when)) if is_date => (when.end, true),
-            _ => {
-                let found = checks::shortened(text);
-                return Err(AdminApiError::Expires { found });
-            }
-        };
-        if now < at {
-            checks::expires(Some(&time(at)), now)?;
-        }
-        Ok(Self { at, is_fixed })
-    }
-
-    fn of_role(self, old: Option<&RoleAssignment>) -> Micros {
-        old.filter(|_| !self.is_fixed)
-            .map_or(self.at, |old| old.expires)
-    }
-}
-
-fn is_approver(role: &RoleConfig) -> bool {
-    role.role.may(Permission::Approve) && role.servers.is_none()
-}
 
 impl Planner<'_> {
     pub(crate) fn grants(&mut self) {
@@ -155,7 +104,7 @@ impl Planner<'_> {
     /// The current name of the user who was formerly called `name`, unless another user has that
     /// name now. Also warns, because the identity provider can rename a user without any change to
     /// the files.
-    fn renamed_to(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn renamed_to(&mut self, name: &str) -> Option<String> {
         let is_free = self.state.user_named(name).is_none();
         let user = self.state.select_user(name).ok().filter(|_| is_free)?;
         let present = user.names.last()?.clone();
@@ -276,154 +225,6 @@ impl Planner<'_> {
             actor: self.actor(),
             grant,
             expected: None,
-        }
-    }
-
-    pub(crate) fn roles(&mut self) {
-        let mut names = BTreeMap::new();
-        let mut wanted: Vec<_> = self.wanted.roles.iter().collect();
-        // Assign approvers first, so that their number never drops below two in between.
-        wanted.sort_by_key(|(_, role)| !is_approver(role));
-        for (name, role) in wanted {
-            if let Some(other) = names.insert(UserKey::of(name), name) {
-                let message = format!("this is the same user as `{other}`; keep one of them");
-                self.error(&["roles", name], message);
-            }
-            self.renamed_to(name);
-            self.role(name, role);
-        }
-        for staff in export::assigned_roles(self.state) {
-            if self.context.now < staff.expires && !names.contains_key(&UserKey::of(&staff.user)) {
-                let (actor, user) = (self.actor(), staff.user.clone());
-                let remove = ToolCommand::RoleRemove { actor, user };
-                self.unlisted("role", &staff.user, remove.into());
-            }
-        }
-    }
-
-    fn role(&mut self, name: &str, wanted: &RoleConfig) {
-        let mut servers = wanted.servers.clone().unwrap_or_default();
-        if wanted.servers.as_ref().is_some_and(Vec::is_empty) {
-            let message = "`servers` is empty; name a server, or remove the field for no limit";
-            self.error(&["roles", name, "servers"], message.to_owned());
-        }
-        servers.sort();
-        servers.dedup();
-        for server in &servers {
-            self.server(&["roles", name, "servers"], server);
-        }
-        let end = WantedExpiry::read(wanted.expires.as_deref(), self.context.now);
-        let Some(end) = self.at(&["roles", name, "expires"], end) else {
-            return;
-        };
-        let old = roles::operations::assigned(self.state, name).ok();
-        let ends = end.of_role(old.as_ref());
-        if old.is_some() && ends < after(self.context.now, ROLE_NOTICE) {
-            self.warn(format!(
-                "the role of `{name}` ends at {}; give it a later date in `expires`, or remove it",
-                time(ends)
-            ));
-        }
-        let staff = match old.clone() {
-            Some(old) => Ok(RoleAssignment {
-                role: wanted.role,
-                expires: end.of_role(Some(&old)),
-                ..old
-            }),
-            None if end.at <= self.context.now => {
-                return self.warn(format!(
-                    "`{name}` gets no role, because its date has passed"
-                ));
-            }
-            None if self.state.sso_user(name).is_some_and(|user| user.removed) => {
-                let message = "this user was offboarded; remove the role from the files, or run \
-                               `tollbook user allow`";
-                return self.error(&["roles", name], message.to_owned());
-            }
-            None => roles::operations::no_token().map(|token| RoleAssignment {
-                user: name.to_owned(),
-                role: wanted.role,
-                token,
-                expires: end.at,
-            }),
-        };
-        if staff.as_ref().ok() == old.as_ref() && servers == self.state.role_servers(name) {
-            return;
-        }
-        let actor = &self.context.actor;
-        let command =
-            staff.and_then(|staff| roles::operations::assign(self.state, actor, staff, servers));
-        if let Some(command) = self.at(&["roles", name], command) {
-            self.push(command);
-        }
-    }
-
-    pub(crate) fn approvers_afterwards(&self) -> usize {
-        let listed = |user: &str| {
-            self.wanted
-                .roles
-                .keys()
-                .any(|one| UserKey::matches(one, user))
-        };
-        let stays = |user: &str| !self.request.prune || self.state.is_sso_role(user);
-        let others = self.state.approvers();
-        let others = others.filter(|one| !listed(&one.user) && stays(&one.user));
-        let lasts = |name: &str, role: &RoleConfig| {
-            let end = WantedExpiry::read(role.expires.as_deref(), self.context.now);
-            let old = roles::operations::assigned(self.state, name).ok();
-            end.is_ok_and(|end| self.context.now < end.of_role(old.as_ref()))
-        };
-        let wanted = self.wanted.roles.iter();
-        others.count()
-            + wanted
-                .filter(|(name, role)| is_approver(role) && lasts(name, role))
-                .count()
-    }
-
-    pub(crate) fn sso(&mut self) {
-        let stored = self.state.sign_in_rules().map(|rules| &*rules.text);
-        let Some(wanted) = &self.wanted.sso else {
-            return self.unlisted_sso(stored);
-        };
-        let put = sso::operations::put(self.state, &self.context.actor, &wanted.to_string());
-        let Some((command, rules)) = self.at(&["sso"], put) else {
-            return;
-        };
-        for (at, rule) in rules.grants.iter().enumerate() {
-            self.server(&["sso", "grants", &at.to_string(), "server"], &rule.server);
-            self.policy(&["sso", "grants", &at.to_string(), "policy"], &rule.policy);
-        }
-        for (at, rule) in rules.roles.iter().enumerate() {
-            for server in rule.servers.iter().flatten() {
-                self.server(&["sso", "roles", &at.to_string(), "servers"], server);
-            }
-        }
-        if stored != Some(&wanted.to_string()) {
-            let url = self.context.sso_url.as_ref().ok_or(AdminApiError::SsoOff);
-            self.at(&["sso"], url);
-            self.planned.keys.add(KeysNeeded::VAULT);
-            self.planned.rules = Some(rules);
-            self.push(command);
-        }
-    }
-
-    /// Removes only the SSO rules. The identity provider stays, because stored accounts refer to
-    /// it.
-    fn unlisted_sso(&mut self, stored: Option<&str>) {
-        let Some(Ok(Value::Object(mut document))) = stored.map(serde_json::from_str) else {
-            return;
-        };
-        let lists = [
-            document.insert("grants".to_owned(), json!([])),
-            document.remove("roles"),
-        ];
-        if lists.iter().flatten().any(|list| *list != json!([])) {
-            let (actor, text) = (self.actor(), Value::Object(document).to_string());
-            self.unlisted(
-                "SSO",
-                "rules",
-                OAuthCommand::RulesPut { actor, text }.into(),
-            );
         }
     }
 }

@@ -4,12 +4,11 @@ use tollbook_api::PlanAction::Change;
 use tollbook_api::PlanItem;
 use tollbook_audit::hex;
 use tollbook_state::State;
-use tollbook_state::command::{Definition, OnChange, ServerId, ServerPut, ToolHashes};
+use tollbook_state::command::{Definition, OnChange, ServerId, ServerPut, ToolHashes, Upstream};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::Reference;
 
-use super::secrets;
-use crate::declarative::export;
+use super::{convert, secrets};
 use crate::declarative::items::{compared, item};
 
 /// Any change to a server's definition counts as widening, because the definition decides where
@@ -18,7 +17,7 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
     let (old, old_mode) = (state.server(&put.server), state.inventory(put.server));
     let (old_mode, mode) = (old_mode.on_change, mode.unwrap_or(old_mode.on_change));
     let shown = |upstream, mode| {
-        let mut config = export::server(upstream, mode);
+        let mut config = convert::config(upstream, mode);
         secrets::hide(&mut config);
         config
     };
@@ -143,4 +142,21 @@ pub(crate) fn credential_uses(state: &State, name: &str, owner: Option<&str>) ->
         }
     }
     lines
+}
+
+/// The field of a server's definition that a plan would not show in full, if there is one.
+pub(crate) fn hidden_field(upstream: &Upstream) -> Option<String> {
+    let mut config = convert::config(upstream, OnChange::Hold);
+    let variables = if let Upstream::Stdio { environment, .. } = upstream {
+        environment.len()
+    } else {
+        0
+    };
+    if config.headers.len() < upstream.headers().len() {
+        Some("headers".to_owned())
+    } else if config.env.len() < variables {
+        Some("env".to_owned())
+    } else {
+        secrets::hide(&mut config).pop().map(|path| path.join("."))
+    }
 }

@@ -6,24 +6,22 @@ use std::time::Duration;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
-use uuid::Uuid;
 
 use tollbook_api as api;
-use tollbook_base::times;
 use tollbook_control::doctor;
-use tollbook_control::oauth_expiry::ConnectionExpiry;
 use tollbook_gate::tool_poll::survey;
-use tollbook_identity::oauth::broker;
-use tollbook_state::command::{Command, Connector, ServerId, Transport, Upstream};
-use tollbook_state::{CommandResult, Server, State as ClusterState, limits, server_tokens};
+use tollbook_state::command::{Command, ServerId, Upstream};
+use tollbook_state::{CommandResult, Server, State as ClusterState, limits};
 
-use super::operations::{self, PlannedServer, find, unknown};
+use super::convert::{held, shown};
+use super::operations::{PlannedServer, find, unknown};
+use super::{describe, operations};
 use crate::change::submit;
-use crate::declarative::describe;
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
-use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody};
+use crate::web::problem::AdminApiError;
+use crate::web::respond::JsonBody;
+use crate::web::{problem, respond};
 use crate::{AdminContext, credentials};
 
 /// How long a change of a server waits for its tool list. The gateway keeps trying after that.
@@ -199,110 +197,4 @@ pub(crate) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String
         ));
     }
     warnings
-}
-
-fn held(state: &ClusterState, server: ServerId) -> usize {
-    state
-        .tools_of(server)
-        .filter(|tool| state.is_quarantined(tool))
-        .count()
-}
-
-fn rejected(state: &ClusterState, server: ServerId) -> usize {
-    let held = state
-        .tools_of(server)
-        .filter(|tool| state.is_quarantined(tool));
-    held.filter(|tool| {
-        state
-            .awaited(tool)
-            .is_some_and(|it| state.is_rejected(server, it.hash))
-    })
-    .count()
-}
-
-fn shown(context: &AdminContext, state: &ClusterState, server: &Server) -> api::Server {
-    let list = |pairs: &[(String, String)]| {
-        let of = |(name, from): &(String, String)| api::HeaderReference {
-            name: name.clone(),
-            from: from.clone(),
-        };
-        pairs.iter().map(of).collect()
-    };
-    let upstream = &server.upstream;
-    let stdio = if let Upstream::Stdio {
-        command,
-        environment,
-        writes,
-    } = upstream
-    {
-        Some(api::StdioOptions {
-            command: command.clone(),
-            environment: list(environment),
-            writes: writes.clone(),
-        })
-    } else {
-        None
-    };
-    let transport = match upstream.transport() {
-        Transport::Events => api::Transport::Sse,
-        Transport::Streamable => api::Transport::Http,
-    };
-    let failure = context.gateway.health.list_failure(server);
-    let expiry = ConnectionExpiry::of(state, &server.id).map(|end| end.warning(&server.name));
-    api::Server {
-        id: Uuid::from_bytes(server.id.0).to_string(),
-        name: server.name.clone(),
-        url: upstream.url().map(str::to_owned),
-        stdio,
-        endpoint: respond::endpoint(context, server.id),
-        named_endpoint: Some(respond::endpoint_at(context, &server.name)),
-        sign_in: context
-            .broker
-            .sso
-            .url
-            .as_ref()
-            .map(|url| format!("{url}/mcp/{}", server.name)),
-        oauth: state
-            .connector(&server.id)
-            .map(|one| connection(state, server, one)),
-        headers: list(upstream.headers()),
-        transport,
-        networks: upstream.networks().to_vec(),
-        pass_headers: server.upstream.passed().to_vec(),
-        ca: server.upstream.ca().map(str::to_owned),
-        sign_requests: upstream.signs_requests(),
-        client_certificate: upstream.client_certificate().map(str::to_owned),
-        on_change: Some(state.inventory(server.id).on_change),
-        tools: state.tools_of(server.id).count(),
-        held: held(state, server.id),
-        rejected: rejected(state, server.id),
-        revision: server.revision,
-        created: times::time(server.created),
-        warnings: failure.into_iter().chain(expiry).collect(),
-    }
-}
-
-fn connection(
-    state: &ClusterState,
-    server: &Server,
-    connector: &Connector,
-) -> api::OAuthConnection {
-    let tokens = state.credential(None, &server_tokens(&server.id));
-    let status = match tokens.map(|tokens| state.lease(&tokens.id)) {
-        _ if server.upstream.url() != Some(&connector.url) => "signed_out",
-        _ if connector.each_owner => "each_owner",
-        Some(None) => "connected",
-        Some(Some(_)) => "renewing",
-        None => "signed_out",
-    };
-    let settings =
-        broker::settings(connector).map(|of| (of.metadata.issuer, of.client_id, of.scopes));
-    let (issuer, client_id, scopes) = settings.unwrap_or_default();
-    api::OAuthConnection {
-        status: status.to_owned(),
-        issuer,
-        client_id,
-        scopes,
-        expires: ConnectionExpiry::of(state, &server.id).map(|end| times::time(end.time())),
-    }
 }

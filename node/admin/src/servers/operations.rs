@@ -8,14 +8,13 @@ use tollbook_api as api;
 use tollbook_control::config::StdioMode;
 use tollbook_policy::placeholders;
 use tollbook_state::command::{
-    Command, OAUTH, OnChange, ServerId, ServerOption, ServerPut, TOOL_CONTROL, ToolCommand,
-    Transport, Upstream, VAULT,
+    Command, OAUTH, OnChange, ServerId, ServerPut, TOOL_CONTROL, ToolCommand, Upstream, VAULT,
 };
 use tollbook_state::{Server, State};
 use tollbook_upstream::Target;
-use tollbook_upstream::routes::{Route, RouteError};
-use tollbook_upstream::tls::PrivateCa;
+use tollbook_upstream::routes::Route;
 
+use super::convert;
 use crate::change::checks;
 use crate::web::problem::AdminApiError;
 
@@ -30,7 +29,7 @@ pub(crate) fn put(
     state: &State,
     actor: &str,
     id: ServerId,
-    mut new: api::ServerNew,
+    new: api::ServerNew,
     mode: StdioMode,
 ) -> Result<PlannedServer, AdminApiError> {
     checks::name("server", &new.name)?;
@@ -38,18 +37,7 @@ pub(crate) fn put(
     if state.server_by_name(&name).is_some_and(|one| one.id != id) {
         return Err(AdminApiError::ServerNameTaken { name });
     }
-    // An older client does not send these settings, so their absence must not remove them.
-    let stored = old.map(|old| &old.upstream).filter(|_| new.url.is_some());
-    let or_stored = |new: Option<String>, read: fn(&Upstream) -> Option<&str>| {
-        let value = new.or_else(|| stored.and_then(read).map(str::to_owned));
-        value.filter(|value| !value.is_empty())
-    };
-    new.ca = or_stored(new.ca, Upstream::ca);
-    new.client_certificate = or_stored(new.client_certificate, Upstream::client_certificate);
-    new.sign_requests = new
-        .sign_requests
-        .or_else(|| stored.map(Upstream::signs_requests));
-    let upstream = upstream(new, mode)?;
+    let upstream = convert::upstream(new, old.map(|old| &old.upstream), mode)?;
     // Never commit a definition that the gateway could not use.
     let route = Route::new(&upstream).map_err(AdminApiError::ServerInvalid)?;
     if !upstream.options().is_empty() {
@@ -119,70 +107,6 @@ pub(crate) fn oauth_target(route: Route) -> Result<Target, AdminApiError> {
 
 pub(crate) fn unknown(name: String) -> AdminApiError {
     AdminApiError::ServerUnknown { name }
-}
-
-/// Converts `new` to the oldest `Upstream` variant that can represent all of it.
-fn upstream(new: api::ServerNew, mode: StdioMode) -> Result<Upstream, AdminApiError> {
-    let pairs =
-        |list: Vec<api::HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
-    let transport = match new.transport {
-        api::Transport::Http => Transport::Streamable,
-        api::Transport::Sse => Transport::Events,
-    };
-    // Parsed first, so that only certificates are stored: the text may also hold a private key.
-    let ca = new
-        .ca
-        .map(|pem| PrivateCa::parse(pem.as_bytes()))
-        .transpose();
-    let ca = ca.map_err(|fault| AdminApiError::ServerInvalid(RouteError::Ca(fault)))?;
-    let options = [
-        ca.map(|ca| ServerOption::Ca(ca.pem().into())),
-        (new.sign_requests == Some(true)).then_some(ServerOption::SignRequests),
-        new.client_certificate
-            .map(|it| ServerOption::ClientCertificate(it.into())),
-    ];
-    let options: Vec<_> = options.into_iter().flatten().collect();
-    let is_plain = new.transport == api::Transport::Http
-        && new.networks.is_empty()
-        && new.pass_headers.is_empty()
-        && options.is_empty();
-    Ok(match (new.url, new.stdio) {
-        (Some(url), None) if !options.is_empty() => Upstream::Extended {
-            url,
-            headers: pairs(new.headers),
-            transport,
-            networks: new.networks,
-            passed: new.pass_headers,
-            options,
-        },
-        // Members of older versions understand this variant.
-        (Some(url), None) if is_plain => Upstream::Http {
-            url,
-            headers: pairs(new.headers),
-        },
-        (Some(url), None) if new.pass_headers.is_empty() => Upstream::Endpoint {
-            url,
-            headers: pairs(new.headers),
-            transport,
-            networks: new.networks,
-        },
-        (Some(url), None) => Upstream::Passing {
-            url,
-            headers: pairs(new.headers),
-            transport,
-            networks: new.networks,
-            passed: new.pass_headers,
-        },
-        (None, Some(_)) if mode == StdioMode::Off => {
-            return Err(AdminApiError::StdioOff);
-        }
-        (None, Some(stdio)) if new.headers.is_empty() && is_plain => Upstream::Stdio {
-            command: stdio.command,
-            environment: pairs(stdio.environment),
-            writes: stdio.writes,
-        },
-        (Some(_), Some(_)) | (None, _) => return Err(AdminApiError::ServerShape),
-    })
 }
 
 pub(crate) fn warnings(upstream: &Upstream) -> Vec<String> {

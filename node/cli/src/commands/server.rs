@@ -1,19 +1,17 @@
 //! `tollbook server`: adds, lists and removes upstream servers.
 
-use std::path::{Path, PathBuf};
-
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
 use serde::Serialize;
 use serde_json::json;
 
 use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew};
-use tollbook_upstream::tls::PrivateCa;
 
+use self::options::ServerOptionArgs;
 use super::{Exit, Failure, NodeArgs, Output, one_of, out, warn};
-use crate::client::ClientError;
 
 mod oauth;
+mod options;
 mod set;
 mod tools;
 
@@ -94,15 +92,8 @@ pub(super) struct Add {
     /// Network that the server's address must be in, such as `10.0.0.0/8`; repeatable
     #[arg(long = "network", value_name = "CIDR", conflicts_with = "stdio")]
     networks: Vec<String>,
-    /// PEM file of the private CA that issued the server's certificate; no other CA is then trusted
-    #[arg(long, value_name = "FILE", conflicts_with = "stdio")]
-    server_ca_file: Option<PathBuf>,
-    /// Add a signed assertion to every request, so that the server can reject direct calls
-    #[arg(long, conflicts_with = "stdio")]
-    sign_requests: bool,
-    /// Stored credential with a client certificate and its key in PEM, for mutual TLS
-    #[arg(long, value_name = "stored:NAME", conflicts_with = "stdio")]
-    client_certificate: Option<String>,
+    #[command(flatten)]
+    options: ServerOptionArgs,
     /// How to treat a changed tool: `hold` quarantines it, `text` serves the pinned text if only
     /// texts changed, `note` records and accepts the change [default: hold]
     #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
@@ -200,10 +191,8 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         transport: add.transport.into(),
         networks: add.networks,
         pass_headers: add.pass_headers,
-        ca: read_ca(add.server_ca_file.as_deref())?,
-        sign_requests: add.sign_requests.then_some(true),
-        client_certificate: add.client_certificate,
         on_change: add.on_change,
+        ..add.options.request(&[])?
     };
     let server: api::Server = client.send(Method::POST, &["servers"], &new)?;
     for warning in &server.warnings {
@@ -230,12 +219,6 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         ("endpoint", shown),
     ];
     out::object(output, &added, &rows)
-}
-
-/// The certificates of a CA file, without any private key that the file also holds.
-pub(super) fn read_ca(file: Option<&Path>) -> Result<Option<String>, ClientError> {
-    let ca = file.map(PrivateCa::read).transpose()?;
-    Ok(ca.map(|ca| ca.pem().to_owned()))
 }
 
 fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
@@ -270,18 +253,7 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
             .on_change
             .map(|mode| ("on change", mode.name().to_owned())),
     );
-    rows.extend(server.ca.as_ref().map(|_| ("ca", "private".to_owned())));
-    rows.extend(
-        server
-            .sign_requests
-            .then(|| ("requests", "signed".to_owned())),
-    );
-    rows.extend(
-        server
-            .client_certificate
-            .clone()
-            .map(|it| ("client certificate", it)),
-    );
+    rows.extend(options::rows(server));
     rows.extend(server.sign_in.clone().map(|url| ("sign-in", url)));
     if let Some(oauth) = &server.oauth {
         let said = format!(

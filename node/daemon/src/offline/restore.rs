@@ -224,9 +224,9 @@ RowKind::User => ("a user's ID", users(state)),
             RowKind::Sums => ("a label's counter", sums(state)),
             RowKind::Role if self.grants == Grants::Keep => ("a role", roles(state)),
             RowKind::ChangeControl => ("the two-person setting", vec![two_person(state)]),
-            RowKind::Capture => ("the capture setting", vec![capture(state)]),
+            RowKind::Setting => ("a setting", state.setting_commands(ACTOR)),
             RowKind::Destination => ("a destination", destinations(state)),
-            RowKind::Retention => ("the retention or a legal hold", retention(state)),
+            RowKind::LegalHold => ("a legal hold", legal_holds(state)),
             RowKind::Credential => ("a credential", self.credentials.to_vec()),
             // With `--grants drop` no token of the lost cluster works.
             RowKind::Role
@@ -512,13 +512,6 @@ fn two_person(state: &State) -> Command {
     force.into()
 }
 
-fn capture(state: &State) -> Command {
-    Command::CapturePut {
-        actor: ACTOR.to_owned(),
-        setting: state.capture(),
-    }
-}
-
 /// Exports begin again, with the first record of the new log.
 fn destinations(state: &State) -> Vec<Command> {
     let puts = state
@@ -532,14 +525,10 @@ fn destinations(state: &State) -> Vec<Command> {
     puts.map(Command::from).collect()
 }
 
-fn retention(state: &State) -> Vec<Command> {
+fn legal_holds(state: &State) -> Vec<Command> {
     let holds = state.legal_holds().map(|hold| ExportCommand::HoldPut {
         actor: ACTOR.to_owned(),
         hold: hold.clone(),
     });
-    let setting = ExportCommand::RetentionPut {
-        actor: ACTOR.to_owned(),
-        retention_us: state.retention_us(),
-    };
-    holds.chain([setting]).map(Command::from).collect()
+    holds.map(Command::from).collect()
 }

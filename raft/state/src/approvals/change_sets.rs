@@ -81,7 +81,6 @@ impl State {
         let settings = encode(&(rules, self.two_person(), self.capture()));
         let destinations = self.destinations();
         let destinations = destinations.map(|one| encode(&("destination", one.revision)));
-        let retention = self.retention_us().map(|us| encode(&("retention", us)));
         let all = servers.chain(policies).chain(grants).chain(roles);
         let several = self
             .grants_after("")
@@ -97,7 +96,7 @@ impl State {
         let all = all
             .chain(shadows)
             .chain(destinations)
-            .chain(retention)
+            .chain(self.setting_digest_parts())
             .chain(parts)
             .chain(bindings);
         let hash = all

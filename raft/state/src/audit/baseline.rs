@@ -144,10 +144,7 @@ impl State {
     fn describe_settings(&self, entry: &mut Entry) {
         let two_person = self.two_person_fields();
         self.describe(entry, ("two_person", "log", ""), 0, &two_person);
-        self.describe(entry, ("capture", "capture", ""), 0, &self.capture_fields());
-        if self.retention_us().is_some() {
-            self.describe(entry, ("retention", "log", ""), 0, &self.retention_fields());
-        }
+        self.baseline_settings(entry);
         for name in self.destinations.keys() {
             let fields = self.destination_fields(name);
             self.describe(entry, ("destination", name, name), 0, &fields);
@@ -245,7 +242,7 @@ impl State {
         Some(BaselineCursor::Policy(next.clone(), 0))
     }
 
-    fn describe(
+    pub(crate) fn describe(
         &self,
         entry: &mut Entry,
         (object, target, name): (&str, &str, &str),

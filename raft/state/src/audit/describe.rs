@@ -3,20 +3,15 @@
 
 pub(crate) mod redact;
 
-use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
-
-use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::record::TextRecord;
 use tollbook_audit::{Record, hex, text_chunks};
 
 use super::entry::Entry;
 use super::text;
-use crate::command::{
-    GrantId, JoinTokenId, Micros, OnChange, PAYLOADS, ServerId, Transport, Upstream,
-};
+use crate::command::{GrantId, JoinTokenId, Micros, OnChange, PAYLOADS, ServerId};
 use crate::rows::VaultRow;
 use crate::{State, windows};
 
@@ -84,12 +79,6 @@ pub(crate) fn time(time: Option<Micros>) -> String {
     time.map(windows::rfc_3339).unwrap_or_default()
 }
 
-fn references(pairs: &[(String, String)]) -> String {
-    let each = pairs.iter();
-    let each = each.map(|(name, value)| format!("{name}={}", redact::references(value)));
-    each.collect::<Vec<_>>().join(", ")
-}
-
 impl State {
     /// Whether all nodes write descriptions and texts.
     pub(crate) fn describes_changes(&self) -> bool {
@@ -120,55 +109,6 @@ impl State {
         fields.extend(self.binding_fields(id));
         let user = self.grant_history(id).and_then(|history| history.user);
         fields.extend(user.map(|user| ("owner_id", user.to_string())));
-        fields
-    }
-
-    pub(crate) fn server_fields(&self, id: &ServerId) -> DescribedFields {
-        let Some(server) = self.server(id) else {
-            return DescribedFields::new();
-        };
-        let upstream = &server.upstream;
-        let mut fields = single("name", server.name.clone());
-        if let Upstream::Stdio {
-            command,
-            environment,
-            writes,
-        } = upstream
-        {
-            fields.extend([
-                ("transport", "stdio".into()),
-                ("command", redact::command(command)),
-                ("environment", references(environment)),
-                ("writes", writes.join(", ")),
-            ]);
-            return fields;
-        }
-        let transport = match upstream.transport() {
-            Transport::Streamable => "http",
-            Transport::Events => "sse",
-        };
-        let ca = upstream.ca().map(|pem| hex(&Sha256::digest(pem)));
-        fields.extend([
-            ("transport", transport.into()),
-            ("url", redact::url(upstream.url().unwrap_or_default())),
-            ("headers", references(upstream.headers())),
-            ("passed_headers", upstream.passed().join(", ")),
-            ("networks", upstream.networks().join(", ")),
-            ("ca_sha256", ca.unwrap_or_default()),
-            (
-                "sign_requests",
-                if upstream.signs_requests() {
-                    "true"
-                } else {
-                    ""
-                }
-                .into(),
-            ),
-            (
-                "client_certificate",
-                upstream.client_certificate().unwrap_or_default().into(),
-            ),
-        ]);
         fields
     }
 
@@ -224,18 +164,6 @@ impl State {
 
     pub(crate) fn two_person_fields(&self) -> DescribedFields {
         single("mode", self.two_person().name())
-    }
-
-    pub(crate) fn capture_fields(&self) -> DescribedFields {
-        let setting = self.capture();
-        Vec::from([
-            ("level", setting.level.name().into()),
-            ("limit_bytes", setting.limit_bytes.to_string()),
-            (
-                "retention_seconds",
-                (setting.retention_us / 1_000_000).to_string(),
-            ),
-        ])
     }
 
     /// Records a whole text under its digest, in as many consecutive records as it needs.

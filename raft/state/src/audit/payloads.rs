@@ -1,4 +1,4 @@
-//! The capture setting, and the placement of encrypted payloads in their files.
+//! The placement of encrypted payloads in their files.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,11 +6,11 @@ use tollbook_audit::limits::{PAYLOAD_BYTES_MAX, PAYLOAD_FILE_BYTES_MAX, PAYLOAD_
 use tollbook_audit::record::{PayloadRef, RecordedPayload};
 
 use super::entry::Entry;
+use crate::State;
 use crate::cluster::genesis::too_large;
-use crate::command::{CaptureSetting, Captured, Micros};
-use crate::effects::{CommandResult, PayloadWrite, Rejection};
+use crate::command::{Captured, Micros};
+use crate::effects::{PayloadWrite, Rejection};
 use crate::rows::Row;
-use crate::{GATEWAY_ACTOR, State, limits};
 
 /// The payload file that is being filled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,18 +25,6 @@ pub struct PayloadFile {
 }
 
 impl State {
-    /// Which payloads are captured by default, and for how long.
-    #[must_use]
-    pub fn capture(&self) -> CaptureSetting {
-        self.capture.unwrap_or(CaptureSetting::OFF)
-    }
-
-    /// Whether the capture setting was ever changed.
-    #[must_use]
-    pub const fn has_capture_setting(&self) -> bool {
-        self.capture.is_some()
-    }
-
     /// The payload file that is being filled; none before the first payload.
     #[must_use]
     pub const fn payload_file(&self) -> Option<PayloadFile> {
@@ -47,40 +35,6 @@ impl State {
     #[must_use]
     pub fn payload_generation(&self) -> Option<u32> {
         self.credentials.payload_generation()
-    }
-
-    pub(crate) fn capture_put(
-        &mut self,
-        entry: &mut Entry,
-        actor: &str,
-        setting: CaptureSetting,
-    ) -> CommandResult {
-        let limit = usize::try_from(setting.limit_bytes).unwrap_or(usize::MAX);
-        let checked = too_large("actor", actor.len(), limits::NAME_BYTES)
-            .and_then(|()| too_large("payload limit", limit, limits::PAYLOAD_BYTES));
-        if let Err(rejection) = checked {
-            return CommandResult::Rejected(rejection);
-        }
-        // The gateway only supplies the first setting, perhaps from a node that is catching up. It
-        // must not undo an administrator's choice, or expire stored payloads.
-        let shortens = setting.retention_us < self.capture().retention_us;
-        let is_late = self.capture.is_some() || (shortens && self.payload_file.is_some());
-        let is_ignored = is_late && actor == GATEWAY_ACTOR;
-        let changed = !is_ignored && self.capture() != setting;
-        if changed {
-            let old = self.capture_fields();
-            self.capture = Some(setting);
-            entry.touch(Row::Capture);
-            let (object, fields) = (
-                ("capture", setting.level.name()),
-                (old, self.capture_fields()),
-            );
-            self.described_record(entry, (actor, "capture_set"), object, &fields);
-        }
-        CommandResult::Put {
-            revision: 0,
-            changed,
-        }
     }
 
     /// Assigns a payload its position in a file. The entry's next record must be the one that

@@ -1,11 +1,10 @@
-//! The audit log's retention period, legal holds, and the rules for what may be deleted.
+//! Legal holds, and the rules for what may be deleted from the audit log.
 
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
-
-use super::describe::{self, DescribedFields};
+use super::describe;
+use super::describe::DescribedFields;
 use super::destinations::UNCHANGED;
 use super::entry::Entry;
 use super::evidence::{DAY_US, day_of};
@@ -13,28 +12,15 @@ use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::command::{GrantId, LegalHold, Micros, Pruned, USER_IDS, User, UserId};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::rows::Row;
+use crate::settings::SettingRow;
 use crate::users::names::may_be_same_user;
 use crate::{State, limits};
 
-/// The retention setting as it is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RetentionRow {
-    retention_us: u64,
-    /// The day of the last automatic pruning under this setting, since the Unix epoch.
-    pruned_on: Option<u32>,
-}
-
 impl State {
-    /// How long audit records are retained, in microseconds. None: until they are pruned by hand.
-    #[must_use]
-    pub fn retention_us(&self) -> Option<u64> {
-        self.retention.map(|row| row.retention_us)
-    }
-
     /// The time before which records have expired, unless they were already pruned on that day.
     #[must_use]
     pub fn pruning_due(&self, now: Micros) -> Option<Micros> {
-        let row = self.retention?;
+        let row = self.settings.retention?;
         let is_due = row.pruned_on.is_none_or(|day| day < day_of(now));
         is_due.then_some(Micros(now.0.saturating_sub(row.retention_us)))
     }
@@ -120,10 +106,10 @@ impl State {
         }
         self.check_prunable(&pruned, Some(since))?;
         let result = applied(self.prune_before(entry, actor, pruned, since))?;
-        if let Some(row) = &mut self.retention {
+        if let Some(row) = &mut self.settings.retention {
             row.pruned_on = Some(day_of(entry.t));
         }
-        entry.touch(Row::Retention);
+        entry.touch(Row::Setting(SettingRow::Retention));
         Ok(result)
     }
 
@@ -148,27 +134,6 @@ impl State {
             self.described_record(entry, action, ("log", reason), &(Vec::new(), fields));
         }
         Ok(result)
-    }
-
-    pub(crate) fn retention_put(
-        &mut self,
-        entry: &mut Entry,
-        actor: &str,
-        retention_us: Option<u64>,
-    ) -> CommandStepResult {
-        within("actor", actor.len(), limits::NAME_BYTES)?;
-        if self.retention_us() == retention_us {
-            return Ok(UNCHANGED);
-        }
-        let old = self.retention_fields();
-        self.retention = retention_us.map(|retention_us| RetentionRow {
-            retention_us,
-            pruned_on: None,
-        });
-        entry.touch(Row::Retention);
-        let fields = (old, self.retention_fields());
-        self.described_record(entry, (actor, "retention_set"), ("log", ""), &fields);
-        Ok(DONE)
     }
 
     pub(crate) fn hold_put(
@@ -231,11 +196,6 @@ impl State {
             }
             let (Ok(_) | Err(_)) = self.hold_put(entry, actor, hold);
         }
-    }
-
-    pub(crate) fn retention_fields(&self) -> DescribedFields {
-        let seconds = self.retention_us().map(|us| (us / 1_000_000).to_string());
-        describe::single("retention_seconds", seconds.unwrap_or_default())
     }
 
     pub(crate) fn hold_fields(&self, name: &str) -> DescribedFields {

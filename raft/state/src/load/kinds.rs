@@ -41,14 +41,13 @@ pub enum RowKind {
     Sums,
     /// A user's role.
     Role,
-    /// The capture setting.
-    Capture,
     /// A stored credential, or the keys that encrypt them.
     Credential,
     /// A destination for audit events, notifications or checkpoints.
     Destination,
-    /// The retention setting, or a legal hold.
-    Retention,
+    LegalHold,
+    /// A setting other than the two-person setting.
+    Setting,
     /// A call that is open or was just settled, with its rounds, handles and tasks.
     Call,
     /// A call or a change that waits for approval.
@@ -105,10 +104,10 @@ const fn kind(row: &Row) -> RowKind {
         Row::Tools(ToolRow::Sums(_)) => RowKind::Sums,
         Row::Tools(ToolRow::Staff(_) | ToolRow::RoleTerms(_)) => RowKind::Role,
         Row::Console(ConsoleRow::Control) => RowKind::ChangeControl,
-        Row::Capture => RowKind::Capture,
+        Row::Setting(_) => RowKind::Setting,
         Row::Parts(_) => RowKind::Grant,
         Row::Destination(_) => RowKind::Destination,
-        Row::LegalHold(_) | Row::Retention => RowKind::Retention,
+        Row::LegalHold(_) => RowKind::LegalHold,
         Row::Credential(_) | Row::Vault => RowKind::Credential,
         Row::Handle(..)
         | Row::Open(_)

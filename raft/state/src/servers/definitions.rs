@@ -1,10 +1,18 @@
 //! Creates, updates and removes servers. A server can be removed only if no active grant uses it.
 
-use crate::audit::describe::DescribedFields;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use sha2::{Digest as _, Sha256};
+
+use tollbook_audit::hex;
+
+use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
-use crate::audit::text;
+use crate::audit::{describe, text};
 use crate::cluster::genesis::too_large;
-use crate::command::{ServerId, ServerPut, Upstream};
+use crate::command::{ServerId, ServerOption, ServerPut, Transport, Upstream};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::grants::lifecycle::AdminChange;
 use crate::rows::{Row, Server};
@@ -155,6 +163,52 @@ impl State {
             },
         );
     }
+
+    pub(crate) fn server_fields(&self, id: &ServerId) -> DescribedFields {
+        let Some(server) = self.server(id) else {
+            return DescribedFields::new();
+        };
+        let upstream = &server.upstream;
+        let mut fields = describe::single("name", server.name.clone());
+        if let Upstream::Stdio {
+            command,
+            environment,
+            writes,
+        } = upstream
+        {
+            fields.extend([
+                ("transport", "stdio".into()),
+                ("command", redact::command(command)),
+                ("environment", references(environment)),
+                ("writes", writes.join(", ")),
+            ]);
+            return fields;
+        }
+        let transport = match upstream.transport() {
+            Transport::Streamable => "http",
+            Transport::Events => "sse",
+        };
+        // Every option has its field, even if it is not set, so that the fields keep their order.
+        let [mut ca, mut signs, mut certificate] = <[String; 3]>::default();
+        for option in upstream.options() {
+            match option {
+                ServerOption::Ca(pem) => ca = hex(&Sha256::digest(pem.as_str())),
+                ServerOption::SignRequests => signs = "true".into(),
+                ServerOption::ClientCertificate(name) => certificate = name.as_str().into(),
+            }
+        }
+        fields.extend([
+            ("transport", transport.into()),
+            ("url", redact::url(upstream.url().unwrap_or_default())),
+            ("headers", references(upstream.headers())),
+            ("passed_headers", upstream.passed().join(", ")),
+            ("networks", upstream.networks().join(", ")),
+            ("ca_sha256", ca),
+            ("sign_requests", signs),
+            ("client_certificate", certificate),
+        ]);
+        fields
+    }
 }
 
 /// The actor, action and object of an `admin` record about a server.
@@ -223,4 +277,10 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
         }
     }
     Ok(())
+}
+
+fn references(pairs: &[(String, String)]) -> String {
+    let each = pairs.iter();
+    let each = each.map(|(name, value)| format!("{name}={}", redact::references(value)));
+    each.collect::<Vec<_>>().join(", ")
 }

@@ -315,20 +315,14 @@ impl ImportTarget {
             }
         });
         let new = ServerNew {
-            sign_requests: None,
-            client_certificate: None,
-            on_change: None,
-            ca: None,
             name: server.name().to_owned(),
             url: Some(whose(server.url())),
-            stdio: None,
             headers: headers.collect(),
             transport: match server.transport() {
                 tollbook_clients::EntryTransport::Sse => Transport::Sse,
                 tollbook_clients::EntryTransport::Streamable => Transport::Http,
             },
-            networks: Vec::new(),
-            pass_headers: Vec::new(),
+            ..ServerNew::default()
         };
         let added: api::Server = self.client.send(Method::POST, &["servers"], &new)?;
         added.warnings.iter().for_each(|warning| warn(warning));

@@ -1,13 +1,12 @@
 //! `tollbook server set`: changes only the server settings that flags name.
 
-use std::path::PathBuf;
-
-use clap::{Args, ValueEnum};
+use clap::Args;
 use http::Method;
 
 use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew, StdioOptions};
 
-use super::{Failure, NodeArgs, Output, Transport, header, one_of, read_ca, show, warn};
+use super::options::{ServerListSetting, ServerOptionArgs};
+use super::{Failure, NodeArgs, Output, Transport, header, one_of, show, warn};
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct ServerSetArgs {
@@ -39,15 +38,8 @@ struct ServerChanges {
     /// Network that the server's address must be in; repeatable
     #[arg(long = "network", value_name = "CIDR", conflicts_with = "stdio")]
     networks: Vec<String>,
-    /// PEM file of the private CA that issued the server's certificate; no other CA is then trusted
-    #[arg(long, value_name = "FILE", conflicts_with = "stdio")]
-    server_ca_file: Option<PathBuf>,
-    /// Add a signed assertion to every request, so that the server can reject direct calls
-    #[arg(long, conflicts_with = "stdio")]
-    sign_requests: bool,
-    /// Stored credential with a client certificate and its key in PEM, for mutual TLS
-    #[arg(long, value_name = "stored:NAME", conflicts_with = "stdio")]
-    client_certificate: Option<String>,
+    #[command(flatten)]
+    options: ServerOptionArgs,
     /// How to treat a changed tool; see `server add`
     #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
     on_change: Option<OnChange>,
@@ -68,26 +60,13 @@ struct ServerChanges {
     command: Vec<String>,
 }
 
-/// What `--without` can remove.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum ServerListSetting {
-    Ca,
-    ClientCertificate,
-    Env,
-    Header,
-    Network,
-    PassHeader,
-    SignRequests,
-    Write,
-}
-
 pub(super) fn run(set: ServerSetArgs, output: Output) -> Result<(), Failure> {
     let client = set.node.client()?;
     let path = ["servers", &*set.name];
     let server: api::Server = client.get(&path)?;
     let revision = server.revision;
-    let ca = read_ca(set.changes.server_ca_file.as_deref())?;
-    let new = changed(set.changes, ca, server);
+    let options = set.changes.options.request(&set.changes.without)?;
+    let new = changed(set.changes, options, server);
     // Pass the revision, so that a concurrent update conflicts.
     let server: api::Server = client.replace(Method::PUT, &path, revision, &new)?;
     for warning in &server.warnings {
@@ -97,7 +76,7 @@ pub(super) fn run(set: ServerSetArgs, output: Output) -> Result<(), Failure> {
 }
 
 /// The server's complete new settings. The node rejects a mix of HTTP and stdio settings.
-fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> ServerNew {
+fn changed(set: ServerChanges, options: ServerNew, mut server: api::Server) -> ServerNew {
     // Switching between HTTP and stdio drops the settings of the former kind.
     if set.stdio {
         server.url = None;
@@ -134,12 +113,6 @@ fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> S
     ServerNew {
         name: set.rename.unwrap_or(server.name),
         url: set.url.or(server.url),
-        ca: ca.or_else(|| without(ServerListSetting::Ca).then(String::new)),
-        sign_requests: (set.sign_requests || without(ServerListSetting::SignRequests))
-            .then_some(set.sign_requests),
-        client_certificate: set
-            .client_certificate
-            .or_else(|| without(ServerListSetting::ClientCertificate).then(String::new)),
         on_change: set.on_change,
         stdio,
         headers: instead(
@@ -158,6 +131,7 @@ fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> S
             server.pass_headers,
             without(ServerListSetting::PassHeader),
         ),
+        ..options
     }
 }
 

@@ -30,7 +30,7 @@ fn is_reference(text: &str) -> bool {
 }
 
 /// The references in the value of a header or variable, without the literal text around them.
-pub(super) fn references(value: &str) -> String {
+pub(crate) fn references(value: &str) -> String {
     if is_reference(value) {
         return value.into();
     }
@@ -119,7 +119,7 @@ fn json_field<'j>(json: &'j str, name: &str) -> Option<&'j str> {
 
 /// A command line with only its executable, its flags, and the arguments that look like paths,
 /// packages or URLs.
-pub(super) fn command(words: &[String]) -> String {
+pub(crate) fn command(words: &[String]) -> String {
     let mut shown: Vec<String> = words.first().cloned().into_iter().collect();
     for (previous, word) in words.iter().zip(words.iter().skip(1)) {
         shown.push(match word.split_once('=') {

@@ -1,4 +1,4 @@
-//! `/api/v1/audit/retention` and `/api/v1/audit/holds`.
+//! `/api/v1/audit/holds`.
 
 use std::sync::Arc;
 
@@ -6,40 +6,16 @@ use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
 
-use tollbook_api::{HoldConfig, ObjectName, RetentionSetting};
+use tollbook_api::{HoldConfig, ObjectName};
 use tollbook_state::command::ExportCommand;
 
 use super::operations;
 use crate::AdminContext;
 use crate::change::{checks, submit};
 use crate::web::guard::Actor;
-use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody};
-
-pub(crate) async fn show(
-    State(context): State<Arc<AdminContext>>,
-) -> Result<Response, AdminApiError> {
-    let retention = context
-        .replica
-        .read(|state| operations::written(state.retention_us()));
-    respond::object(StatusCode::OK, &RetentionSetting { retention }, None)
-}
-
-pub(crate) async fn change(
-    State(context): State<Arc<AdminContext>>,
-    Extension(admin): Extension<Actor>,
-    JsonBody(new): JsonBody<RetentionSetting>,
-) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
-    let put = context
-        .replica
-        .read(|state| operations::put(state, &admin.0, &new.retention))?;
-    if let Some(put) = put {
-        let title = "change the audit log's retention".to_owned();
-        problem::done(submit::commit(&context, &admin, title, &put.into()).await?)?;
-    }
-    show(State(context)).await
-}
+use crate::web::problem::AdminApiError;
+use crate::web::respond::JsonBody;
+use crate::web::{problem, respond};
 
 pub(crate) async fn holds(
     State(context): State<Arc<AdminContext>>,

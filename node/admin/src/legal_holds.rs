@@ -1,4 +1,4 @@
-//! The audit log's retention period, and legal holds.
+//! Legal holds.
 
 pub(crate) mod handlers;
 pub(crate) mod operations;
@@ -6,25 +6,10 @@ pub(crate) mod operations;
 use tollbook_api as api;
 use tollbook_state::command::Permission::{Administer, Read};
 
-use crate::web::route::{AdminRoute, delete, get, post, put};
+use crate::web::route::{AdminRoute, delete, get, post};
 
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
-        get(
-            "audit/retention",
-            Read,
-            handlers::show,
-            "Get how long audit records are retained",
-        )
-        .returns::<api::RetentionSetting>(),
-        put(
-            "audit/retention",
-            Administer,
-            handlers::change,
-            "Set how long audit records are retained",
-        )
-        .returns::<api::RetentionSetting>()
-        .may_wait(),
         get("audit/holds", Read, handlers::holds, "List legal holds")
             .returns::<Vec<api::HoldConfig>>(),
         post(

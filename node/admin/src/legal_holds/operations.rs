@@ -1,61 +1,11 @@
-//! The operations that set the audit log's retention and place legal holds, and the checks before
-//! anything is deleted.
-
-use std::ops::RangeInclusive;
-use std::time::Duration;
+//! The operation that places a legal hold, and the checks before anything is deleted.
 
 use tollbook_api::HoldConfig;
-use tollbook_base::units::{read_duration, write_duration};
 use tollbook_state::command::{DESTINATIONS, ExportCommand, LegalHold, Micros};
 use tollbook_state::{State, limits};
 
 use crate::change::checks;
 use crate::web::problem::AdminApiError;
-
-const FOREVER: &str = "forever";
-const RETENTION: RangeInclusive<Duration> =
-    Duration::from_secs(1)..=Duration::from_hours(36_500 * 24);
-
-/// Builds the command; `None` if the setting already has this value.
-pub(crate) fn put(
-    state: &State,
-    actor: &str,
-    retention: &str,
-) -> Result<Option<ExportCommand>, AdminApiError> {
-    let retention_us = parse(retention).map_err(AdminApiError::Retention)?;
-    if retention_us == state.retention_us() {
-        return Ok(None);
-    }
-    checks::version(state, DESTINATIONS)?;
-    let actor = actor.to_owned();
-    Ok(Some(ExportCommand::RetentionPut {
-        actor,
-        retention_us,
-    }))
-}
-
-fn parse(text: &str) -> Result<Option<u64>, &'static str> {
-    if text.trim().eq_ignore_ascii_case(FOREVER) {
-        return Ok(None);
-    }
-    // In `6m` or `1y6m` the user means months. Reading that as minutes would delete records too
-    // early.
-    let mut units = text.split(|letter: char| !letter.is_ascii_alphabetic());
-    if units.any(|unit| unit.eq_ignore_ascii_case("m")) {
-        return Err("`m` means minutes; for months, give days, such as `180d`");
-    }
-    let time = read_duration(text).filter(|time| RETENTION.contains(time));
-    let time = time.ok_or("give `forever`, or a duration of at most 100 years, such as `365d`")?;
-    Ok(Some(time.as_secs() * 1_000_000))
-}
-
-/// Formats the setting as a user would write it.
-pub(crate) fn written(retention_us: Option<u64>) -> String {
-    retention_us.map_or_else(
-        || FOREVER.to_owned(),
-        |us| write_duration(Duration::from_micros(us)),
-    )
-}
 
 /// Builds the command that places a hold. A hold cannot be changed, so that it is never narrowed by
 /// mistake.

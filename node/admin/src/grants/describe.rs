@@ -1,0 +1,133 @@
+//! Describes changes to grants, their servers and their bindings.
+
+use serde_json::json;
+
+use tollbook_api::PlanAction::{Add, Change, Remove};
+use tollbook_api::{GrantBinding, GrantConfig, PlanItem};
+use tollbook_base::times::time;
+use tollbook_state::Grant;
+use tollbook_state::command::{GrantPut, GrantRotate, PartCommand, SenderCommand, ServerId};
+
+use super::export;
+use crate::declarative::describe::Describer;
+use crate::declarative::items::{compared, field_lines, item, postponed, unknown};
+
+impl Describer<'_> {
+    pub(crate) fn sender(&self, command: &SenderCommand) -> PlanItem {
+        let SenderCommand::Bind { grant, binding, .. } = command else {
+            return unknown();
+        };
+        let old = self.state.binding(grant).map(GrantBinding::from);
+        PlanItem {
+            widens: old.is_some(),
+            ..compared(
+                "binding of grant",
+                &self.grant_name(grant),
+                old.as_ref(),
+                &binding.into(),
+            )
+        }
+    }
+
+    pub(crate) fn grant(&self, put: &GrantPut) -> PlanItem {
+        let old = self.state.grant(&put.grant);
+        let new = GrantConfig {
+            server: Some(&put.server)
+                .filter(|id| **id != ServerId::ALL)
+                .map_or("", |id| self.server_name(id))
+                .to_owned(),
+            servers: None,
+            policy: put.policy.clone(),
+            owner: put.owner.clone(),
+            expires: put.expires.map(time),
+            // A change of the binding is an item of its own.
+            binding: None,
+        };
+        let before = old.map(|old| GrantConfig {
+            binding: None,
+            ..export::own_terms(self.state, old)
+        });
+        let mut item = compared("grant", &put.label, before.as_ref(), &new);
+        let is_wider = old.is_none_or(|old| old.policy != put.policy || put.expires > old.expires);
+        item.widens = false;
+        if let Some(policy) = put.policy.as_ref().filter(|_| is_wider) {
+            item.widens = true;
+            self.policies.attach(&mut item, policy);
+            let former = old.and_then(|old| old.policy.as_ref());
+            if let Some(former) = former.filter(|former| *former != policy) {
+                self.policies.attach_differences(&mut item, former, policy);
+            }
+        }
+        if let Some(old) = old.filter(|old| put.expires > old.expires) {
+            self.further_servers(&mut item, old);
+        }
+        item
+    }
+
+    /// Adds the other servers that a grant's token gives access to, unless the plan has items for
+    /// them.
+    fn further_servers(&self, item: &mut PlanItem, grant: &Grant) {
+        for (_, part) in self.state.parts_of(grant) {
+            if part.id != grant.id
+                && !self.new_grants.contains_key(&part.id)
+                && !self.removed_parts.contains(&(grant.id, part.server))
+                && let Some(policy) = &part.policy
+            {
+                let server = self.server_name(&part.server);
+                item.details
+                    .push(format!("also for server {server}, under policy {policy}"));
+                item.widens = true;
+                self.policies.attach(item, policy);
+            }
+        }
+    }
+
+    pub(crate) fn rotation(&self, rotate: &GrantRotate) -> PlanItem {
+        let details = vec![
+            "a new token, which the author has".to_owned(),
+            format!("the old token expires: {}", postponed(rotate.overlap_until)),
+        ];
+        let mut item = item(Change, "grant", &self.grant_name(&rotate.grant), details);
+        if let Some(grant) = self.state.grant(&rotate.grant) {
+            item.details
+                .extend(field_lines(&export::grant(self.state, grant)));
+            let parts = self.state.parts_of(grant);
+            for policy in parts.filter_map(|(_, part)| part.policy.as_ref()) {
+                self.policies.attach(&mut item, policy);
+            }
+        }
+        item
+    }
+
+    pub(crate) fn part(&self, command: &PartCommand) -> Option<PlanItem> {
+        let name =
+            |grant, server| format!("{}: {}", self.grant_name(grant), self.server_name(server));
+        Some(match command {
+            PartCommand::Add {
+                grant,
+                owner,
+                part,
+                prefix,
+                ..
+            } => {
+                let action = if part.id == *grant { Change } else { Add };
+                let terms = json!({"owner": owner, "policy": part.policy, "prefix": prefix});
+                let mut item = item(
+                    action,
+                    "server of grant",
+                    &name(grant, &part.server),
+                    field_lines(&terms),
+                );
+                item.widens = action == Add && part.policy.is_some();
+                if let Some(policy) = part.policy.as_ref().filter(|_| action == Add) {
+                    self.policies.attach(&mut item, policy);
+                }
+                item
+            }
+            PartCommand::Remove { grant, server, .. } => {
+                item(Remove, "server of grant", &name(grant, server), Vec::new())
+            }
+            PartCommand::SsoServers { .. } => return None,
+        })
+    }
+}

@@ -1,0 +1,279 @@
+//! Converts a server between its stored form and its three forms in the admin API.
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+
+use tollbook_api::{self as api, HeaderReference, ServerConfig, StdioOptions};
+use tollbook_base::times;
+use tollbook_control::config::StdioMode;
+use tollbook_control::oauth_expiry::ConnectionExpiry;
+use tollbook_identity::oauth::broker;
+use tollbook_state::command::{Connector, OnChange, ServerId, ServerOption, Transport, Upstream};
+use tollbook_state::{Server, State, server_tokens};
+use tollbook_upstream::routes::RouteError;
+use tollbook_upstream::tls::PrivateCa;
+
+use crate::AdminContext;
+use crate::web::problem::AdminApiError;
+use crate::web::respond;
+
+/// Converts `new` to the oldest `Upstream` variant that can represent all of it.
+pub(super) fn upstream(
+    new: api::ServerNew,
+    old: Option<&Upstream>,
+    mode: StdioMode,
+) -> Result<Upstream, AdminApiError> {
+    let options = options(&new, old)?;
+    let pairs =
+        |list: Vec<HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
+    let transport = match new.transport {
+        api::Transport::Http => Transport::Streamable,
+        api::Transport::Sse => Transport::Events,
+    };
+    let is_plain = new.transport == api::Transport::Http
+        && new.networks.is_empty()
+        && new.pass_headers.is_empty()
+        && options.is_empty();
+    Ok(match (new.url, new.stdio) {
+        (Some(url), None) if !options.is_empty() => Upstream::Extended {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+            passed: new.pass_headers,
+            options,
+        },
+        // Members of older versions understand this variant.
+        (Some(url), None) if is_plain => Upstream::Http {
+            url,
+            headers: pairs(new.headers),
+        },
+        (Some(url), None) if new.pass_headers.is_empty() => Upstream::Endpoint {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+        },
+        (Some(url), None) => Upstream::Passing {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+            passed: new.pass_headers,
+        },
+        (None, Some(_)) if mode == StdioMode::Off => {
+            return Err(AdminApiError::StdioOff);
+        }
+        (None, Some(stdio)) if new.headers.is_empty() && is_plain => Upstream::Stdio {
+            command: stdio.command,
+            environment: pairs(stdio.environment),
+            writes: stdio.writes,
+        },
+        (Some(_), Some(_)) | (None, _) => return Err(AdminApiError::ServerShape),
+    })
+}
+
+/// The options of `new`. An older client does not send them, so one that is absent keeps its value.
+fn options(
+    new: &api::ServerNew,
+    old: Option<&Upstream>,
+) -> Result<Vec<ServerOption>, AdminApiError> {
+    fn or_old<'a>(new: Option<&'a str>, old: Option<&'a str>) -> Option<&'a str> {
+        new.or(old).filter(|value| !value.is_empty())
+    }
+    let old = old.filter(|_| new.url.is_some());
+    let ca = or_old(new.ca.as_deref(), old.and_then(Upstream::ca));
+    // Parsed first, so that only certificates are stored: the text may also hold a private key.
+    let ca = ca.map(|pem| PrivateCa::parse(pem.as_bytes())).transpose();
+    let ca = ca.map_err(|fault| AdminApiError::ServerInvalid(RouteError::Ca(fault)))?;
+    let signs = new
+        .sign_requests
+        .or_else(|| old.map(Upstream::signs_requests));
+    let certificate = or_old(
+        new.client_certificate.as_deref(),
+        old.and_then(Upstream::client_certificate),
+    );
+    let options = [
+        ca.map(|ca| ServerOption::Ca(ca.pem().into())),
+        (signs == Some(true)).then_some(ServerOption::SignRequests),
+        certificate.map(|name| ServerOption::ClientCertificate(name.into())),
+    ];
+    Ok(options.into_iter().flatten().collect())
+}
+
+/// The request that gives a server exactly the settings in a configuration file.
+pub(super) fn request(
+    name: &str,
+    wanted: &ServerConfig,
+    mode: OnChange,
+) -> Result<api::ServerNew, AdminApiError> {
+    let references = |values: &BTreeMap<String, String>| {
+        let all = values.clone().into_iter();
+        all.map(|(name, from)| HeaderReference { name, from })
+            .collect()
+    };
+    let stdio = StdioOptions {
+        command: wanted.command.clone(),
+        environment: references(&wanted.env),
+        writes: wanted.writes.clone(),
+    };
+    let stdio = Some(stdio).filter(|stdio| *stdio != StdioOptions::default());
+    if stdio.is_some() == wanted.url.is_some() {
+        return Err(AdminApiError::ServerConfigShape);
+    }
+    Ok(api::ServerNew {
+        name: name.to_owned(),
+        url: wanted.url.clone(),
+        stdio,
+        headers: references(&wanted.headers),
+        transport: wanted.transport,
+        networks: wanted.networks.clone(),
+        pass_headers: wanted.pass_headers.clone(),
+        // An empty value removes the stored CA.
+        ca: Some(wanted.ca.clone().unwrap_or_default()),
+        sign_requests: Some(wanted.sign_requests),
+        client_certificate: Some(wanted.client_certificate.clone().unwrap_or_default()),
+        on_change: Some(mode),
+    })
+}
+
+/// A server as configuration files and approvers see it, without its tools. It may contain secrets.
+pub(crate) fn config(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
+    let mut config = ServerConfig {
+        url: upstream.url().map(str::to_owned),
+        transport: transport(upstream),
+        headers: upstream.headers().iter().cloned().collect(),
+        pass_headers: upstream.passed().to_vec(),
+        networks: upstream.networks().to_vec(),
+        on_change: Some(on_change),
+        ..ServerConfig::default()
+    };
+    // No wildcard: an approver must see every option.
+    for option in upstream.options() {
+        match option {
+            ServerOption::Ca(pem) => config.ca = Some(pem.to_string()),
+            ServerOption::SignRequests => config.sign_requests = true,
+            ServerOption::ClientCertificate(name) => {
+                config.client_certificate = Some(name.to_string())
+            }
+        }
+    }
+    if let Upstream::Stdio {
+        command,
+        environment,
+        writes,
+    } = upstream
+    {
+        config.command.clone_from(command);
+        config.env = environment.iter().cloned().collect();
+        config.writes.clone_from(writes);
+    }
+    config
+}
+
+/// A server as the admin API returns it.
+pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> api::Server {
+    let list = |pairs: &[(String, String)]| {
+        let of = |(name, from): &(String, String)| HeaderReference {
+            name: name.clone(),
+            from: from.clone(),
+        };
+        pairs.iter().map(of).collect()
+    };
+    let upstream = &server.upstream;
+    let stdio = if let Upstream::Stdio {
+        command,
+        environment,
+        writes,
+    } = upstream
+    {
+        Some(StdioOptions {
+            command: command.clone(),
+            environment: list(environment),
+            writes: writes.clone(),
+        })
+    } else {
+        None
+    };
+    let failure = context.gateway.health.list_failure(server);
+    let expiry = ConnectionExpiry::of(state, &server.id).map(|end| end.warning(&server.name));
+    api::Server {
+        id: Uuid::from_bytes(server.id.0).to_string(),
+        name: server.name.clone(),
+        url: upstream.url().map(str::to_owned),
+        stdio,
+        endpoint: respond::endpoint(context, server.id),
+        named_endpoint: Some(respond::endpoint_at(context, &server.name)),
+        sign_in: context
+            .broker
+            .sso
+            .url
+            .as_ref()
+            .map(|url| format!("{url}/mcp/{}", server.name)),
+        oauth: state
+            .connector(&server.id)
+            .map(|one| connection(state, server, one)),
+        headers: list(upstream.headers()),
+        transport: transport(upstream),
+        networks: upstream.networks().to_vec(),
+        pass_headers: server.upstream.passed().to_vec(),
+        ca: server.upstream.ca().map(str::to_owned),
+        sign_requests: upstream.signs_requests(),
+        client_certificate: upstream.client_certificate().map(str::to_owned),
+        on_change: Some(state.inventory(server.id).on_change),
+        tools: state.tools_of(server.id).count(),
+        held: held(state, server.id),
+        rejected: rejected(state, server.id),
+        revision: server.revision,
+        created: times::time(server.created),
+        warnings: failure.into_iter().chain(expiry).collect(),
+    }
+}
+
+const fn transport(upstream: &Upstream) -> api::Transport {
+    match upstream.transport() {
+        Transport::Events => api::Transport::Sse,
+        Transport::Streamable => api::Transport::Http,
+    }
+}
+
+fn connection(state: &State, server: &Server, connector: &Connector) -> api::OAuthConnection {
+    let tokens = state.credential(None, &server_tokens(&server.id));
+    let status = match tokens.map(|tokens| state.lease(&tokens.id)) {
+        _ if server.upstream.url() != Some(&connector.url) => "signed_out",
+        _ if connector.each_owner => "each_owner",
+        Some(None) => "connected",
+        Some(Some(_)) => "renewing",
+        None => "signed_out",
+    };
+    let settings =
+        broker::settings(connector).map(|of| (of.metadata.issuer, of.client_id, of.scopes));
+    let (issuer, client_id, scopes) = settings.unwrap_or_default();
+    api::OAuthConnection {
+        status: status.to_owned(),
+        issuer,
+        client_id,
+        scopes,
+        expires: ConnectionExpiry::of(state, &server.id).map(|end| times::time(end.time())),
+    }
+}
+
+pub(super) fn held(state: &State, server: ServerId) -> usize {
+    state
+        .tools_of(server)
+        .filter(|tool| state.is_quarantined(tool))
+        .count()
+}
+
+fn rejected(state: &State, server: ServerId) -> usize {
+    let held = state
+        .tools_of(server)
+        .filter(|tool| state.is_quarantined(tool));
+    held.filter(|tool| {
+        state
+            .awaited(tool)
+            .is_some_and(|it| state.is_rejected(server, it.hash))
+    })
+    .count()
+}

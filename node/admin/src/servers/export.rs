@@ -1,0 +1,47 @@
+//! Exports servers to configuration files.
+
+use std::collections::BTreeMap;
+
+use tollbook_api::ServerConfig;
+use tollbook_audit::hex;
+use tollbook_state::State;
+use tollbook_state::command::{OnChange, ToolHashes};
+
+use super::{convert, secrets};
+
+/// Adds a warning for whatever is left out.
+pub(crate) fn servers(state: &State, warnings: &mut Vec<String>) -> BTreeMap<String, ServerConfig> {
+    let servers = state.servers().map(|one| {
+        let (name, on_change) = (&one.name, state.inventory(one.id).on_change);
+        let mut config = convert::config(&one.upstream, on_change);
+        let hashes = state.accepted_hashes(one.id);
+        let has_hashes = !hashes.is_empty() || state.pinned_hashes(one.id).is_some();
+        config.tools = (has_hashes && on_change != OnChange::Note).then(|| tools(&hashes));
+        for field in secrets::hide(&mut config) {
+            warnings.push(format!(
+                "`{}` of server `{name}` contains a secret, which is left out; store it with \
+                 `tollbook credential set`, and write `{{stored:NAME}}` in its place",
+                field.join(".")
+            ));
+        }
+        if config.headers.len() < one.upstream.headers().len() {
+            warnings.push(format!(
+                "server `{name}` sends a header twice, and only the last value is exported"
+            ));
+        }
+        if state.connector(&one.id).is_some() {
+            warnings.push(format!(
+                "the upstream OAuth connection of server `{name}` is not exported; in another \
+                 cluster, run `tollbook server connect-oauth {name}`"
+            ));
+        }
+        (name.clone(), config)
+    });
+    servers.collect()
+}
+
+fn tools(hashes: &ToolHashes) -> BTreeMap<String, Vec<String>> {
+    let all = hashes.iter();
+    all.map(|(name, of_tool)| (name.clone(), of_tool.iter().map(|one| hex(one)).collect()))
+        .collect()
+}

@@ -1,0 +1,77 @@
+//! The optional settings of an HTTP server, for `server add`, `server set` and `server show`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+
+use tollbook_api::{Server, ServerNew};
+use tollbook_upstream::tls::PrivateCa;
+
+use crate::client::ClientError;
+
+#[derive(Args, Debug)]
+pub(super) struct ServerOptionArgs {
+    /// PEM file of the private CA that issued the server's certificate; no other CA is then trusted
+    #[arg(long, value_name = "FILE", conflicts_with = "stdio")]
+    server_ca_file: Option<PathBuf>,
+    /// Add a signed assertion to every request, so that the server can reject direct calls
+    #[arg(long, conflicts_with = "stdio")]
+    sign_requests: bool,
+    /// Stored credential with a client certificate and its key in PEM, for mutual TLS
+    #[arg(long, value_name = "stored:NAME", conflicts_with = "stdio")]
+    client_certificate: Option<String>,
+}
+
+/// What `--without` can remove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum ServerListSetting {
+    Ca,
+    ClientCertificate,
+    Env,
+    Header,
+    Network,
+    PassHeader,
+    SignRequests,
+    Write,
+}
+
+impl ServerOptionArgs {
+    /// A request with only these options. The node keeps the value of one that is `None`.
+    pub(super) fn request(&self, removed: &[ServerListSetting]) -> Result<ServerNew, ClientError> {
+        let emptied = |setting| removed.contains(&setting).then(String::new);
+        // Only the certificates are sent, without any private key that the file also holds.
+        let ca = self
+            .server_ca_file
+            .as_deref()
+            .map(PrivateCa::read)
+            .transpose()?;
+        let is_signing_named =
+            self.sign_requests || removed.contains(&ServerListSetting::SignRequests);
+        Ok(ServerNew {
+            ca: ca
+                .map(|ca| ca.pem().to_owned())
+                .or_else(|| emptied(ServerListSetting::Ca)),
+            sign_requests: is_signing_named.then_some(self.sign_requests),
+            client_certificate: self
+                .client_certificate
+                .clone()
+                .or_else(|| emptied(ServerListSetting::ClientCertificate)),
+            ..ServerNew::default()
+        })
+    }
+}
+
+/// The table rows of the options that are set.
+pub(super) fn rows(server: &Server) -> impl Iterator<Item = (&'static str, String)> {
+    let rows = [
+        server.ca.as_ref().map(|_| ("ca", "private".to_owned())),
+        server
+            .sign_requests
+            .then(|| ("requests", "signed".to_owned())),
+        server
+            .client_certificate
+            .clone()
+            .map(|name| ("client certificate", name)),
+    ];
+    rows.into_iter().flatten()
+}
