@@ -6,8 +6,8 @@ use std::ops::Deref;
 use serde::Deserialize;
 
 /// A string that is borrowed unless it has escapes, also inside an `Option` or a list.
-#[derive(Debug, Deserialize)]
-pub(crate) struct BorrowedText<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
+#[derive(Debug, Default, Deserialize)]
+pub struct BorrowedText<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
 
 impl Deref for BorrowedText<'_> {
     type Target = str;

@@ -3,6 +3,7 @@
 
 mod borrowed_text;
 pub mod calls;
+pub mod fields;
 pub mod history;
 pub mod package;
 pub mod recheck;

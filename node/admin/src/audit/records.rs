@@ -3,14 +3,13 @@
 
 mod pages;
 
-use std::borrow::Cow;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Extension, RawQuery, State};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse as _, Response};
 use futures_util::stream;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use schemars::JsonSchema;
@@ -18,11 +17,11 @@ use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
-pub(crate) use self::pages::page;
 use tollbook_audit::Micros;
 use tollbook_audit::dir::Records;
 use tollbook_audit::users::SelectedUser;
 use tollbook_control::audit_log::AuditLog;
+use tollbook_evidence::fields::RecordFields;
 use tollbook_state::limits::QUERY_BYTES;
 use tollbook_state::{Grant, Server};
 
@@ -31,6 +30,8 @@ use crate::AdminContext;
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
 use crate::web::respond::QueryParams;
+
+pub(crate) use self::pages::page;
 
 /// Target size of a response chunk.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -84,25 +85,6 @@ struct Filter {
     owner: Option<SelectedUser>,
     /// Set while following, when the owner can get further grants.
     followed: Option<Arc<AuditLog>>,
-}
-
-/// The fields of a record that a filter can match.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct FilterFields<'r> {
-    #[serde(borrow)]
-    k: Cow<'r, str>,
-    t: u64,
-    call: Option<Cow<'r, str>>,
-    grant: Option<Cow<'r, str>>,
-    label: Option<Cow<'r, str>>,
-    owner: Option<Cow<'r, str>>,
-    server: Option<Cow<'r, str>>,
-    server_name: Option<Cow<'r, str>>,
-    tool: Option<Cow<'r, str>>,
-    verdict: Option<Cow<'r, str>>,
-    rule: Option<Cow<'r, str>>,
-    target: Option<Cow<'r, str>>,
 }
 
 /// Reads the audit log in chunks, each continuing where the previous one ended.
@@ -265,7 +247,8 @@ fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<RecordBatch,
 /// Appends a record as a line, with `index` inserted before its own fields. Those stay byte for
 /// byte as they were hashed. A `seal` record already has an index.
 fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
-    let has_index = serde_json::from_slice::<FilterFields<'_>>(record).is_ok_and(|f| f.k == "seal");
+    let has_index =
+        serde_json::from_slice::<RecordFields<'_>>(record).is_ok_and(|f| &*f.k == "seal");
     match record.strip_prefix(b"{") {
         Some(fields) if !has_index => {
             lines.extend_from_slice(format!("{{\"index\":{index},").as_bytes());
@@ -292,7 +275,7 @@ impl Filter {
     }
 
     /// Whether a record is an intent of the user whom the query names as `wanted`.
-    fn is_of_owner(&self, wanted: &str, fields: &FilterFields<'_>) -> bool {
+    fn is_of_owner(&self, wanted: &str, fields: &RecordFields<'_>) -> bool {
         let (Some(owner), Some(name), Some(grant)) = (&self.owner, &fields.owner, &fields.grant)
         else {
             return false;
@@ -341,7 +324,7 @@ impl Filter {
     }
 
     fn wants(&self, record: &[u8]) -> bool {
-        let Ok(fields) = serde_json::from_slice::<FilterFields<'_>>(record) else {
+        let Ok(fields) = serde_json::from_slice::<RecordFields<'_>>(record) else {
             return false;
         };
         let is = |wanted: Option<&str>, found: Option<&str>| wanted.is_none() || wanted == found;
@@ -377,7 +360,7 @@ impl Filter {
                 .as_ref()
                 .is_none_or(|wanted| self.is_of_owner(wanted, &fields))
             && is(rule.as_deref(), fields.rule.as_deref())
-            && (kind.as_ref()).is_none_or(|kinds| kinds.split(',').any(|kind| kind == fields.k))
+            && (kind.as_ref()).is_none_or(|kinds| kinds.split(',').any(|kind| kind == &*fields.k))
             && is(tool.as_deref(), fields.tool.as_deref())
             && is(verdict.as_deref(), fields.verdict.as_deref())
             && is(call.as_deref(), fields.call.as_deref())

@@ -29,7 +29,7 @@ use tollbook_state::UserKey;
 use super::id;
 use super::pages::{PageReader, paged};
 use super::row::is_final;
-use crate::borrowed_text::BorrowedText;
+use crate::fields::{BorrowedText, RecordFields};
 
 const FORMAT: u32 = 2;
 const PLACE_BYTES: usize = 16;
@@ -136,24 +136,6 @@ impl RecordPlace {
     }
 }
 
-/// The fields of an intent, an outcome or an approval that a summary needs.
-#[derive(Deserialize)]
-#[serde(bound(deserialize = "'de: 'r"))]
-struct SummaryFields<'r> {
-    call: BorrowedText<'r>,
-    grant: BorrowedText<'r>,
-    label: Option<BorrowedText<'r>>,
-    owner: Option<BorrowedText<'r>>,
-    server: Option<BorrowedText<'r>>,
-    server_name: Option<BorrowedText<'r>>,
-    method: Option<BorrowedText<'r>>,
-    tool: Option<BorrowedText<'r>>,
-    verdict: Option<BorrowedText<'r>>,
-    rule: Option<BorrowedText<'r>>,
-    request: Option<BorrowedText<'r>>,
-    status: Option<BorrowedText<'r>>,
-}
-
 fn text<'t>(field: Option<&'t BorrowedText<'_>>) -> &'t str {
     field.map_or("", |text| &text.0)
 }
@@ -253,26 +235,32 @@ impl SummaryBuilder {
             let forms = [br#"{"v":1,"k":""#, br#"{"v":2,"k":""#];
             return forms.into_iter().any(is_known).then_some(());
         };
-        let fields: SummaryFields<'_> = serde_json::from_str(str::from_utf8(record).ok()?).ok()?;
+        let fields: RecordFields<'_> = serde_json::from_str(str::from_utf8(record).ok()?).ok()?;
+        let (call, grant) = (fields.call.as_deref()?, fields.grant.as_deref()?);
         if let Some(request) = &fields.request {
-            let key = id::request_key(&fields.grant.0, &request.0);
+            let key = id::request_key(grant, request);
             self.requests.push((key, place));
         }
         if kind == RecordKind::Intent {
-            self.intent(&fields, place)?;
+            self.intent((call, grant), &fields, place)?;
         } else if kind == RecordKind::Outcome {
-            self.outcome(&fields, place)?;
+            self.outcome(call, &fields, place)?;
         }
         Some(())
     }
 
-    fn intent(&mut self, fields: &SummaryFields<'_>, place: RecordPlace) -> Option<()> {
+    fn intent(
+        &mut self,
+        (call, grant): (&str, &str),
+        fields: &RecordFields<'_>,
+        place: RecordPlace,
+    ) -> Option<()> {
         let decision = text(fields.verdict.as_ref());
         let tool = fields.tool.as_ref().or(fields.method.as_ref());
         let values = [
             (SummaryColumn::User, text(fields.owner.as_ref())),
             (SummaryColumn::Grant, text(fields.label.as_ref())),
-            (SummaryColumn::GrantId, &fields.grant.0),
+            (SummaryColumn::GrantId, grant),
             (SummaryColumn::Server, text(fields.server_name.as_ref())),
             (SummaryColumn::ServerId, text(fields.server.as_ref())),
             (SummaryColumn::Tool, text(tool)),
@@ -281,14 +269,14 @@ impl SummaryBuilder {
             (SummaryColumn::Outcome, ""),
         ];
         let mut hashes = values.map(|(column, value)| self.noted(column, value));
-        let (key, number) = (id::key(&fields.call.0), self.places.len());
+        let (key, number) = (id::key(call), self.places.len());
         if decision == "allow" {
             *hashes.last_mut()? = UNDECIDED;
             self.open.insert(key, number);
         }
-        if !self.grants.contains(&*fields.grant) {
-            self.grants.insert((*fields.grant).to_owned());
-            self.owners.push((id::key(&fields.grant), place));
+        if !self.grants.contains(grant) {
+            self.grants.insert(grant.to_owned());
+            self.owners.push((id::key(grant), place));
         }
         self.columns.push(hashes);
         self.places.push([place, RecordPlace::default()]);
@@ -296,8 +284,8 @@ impl SummaryBuilder {
         Some(())
     }
 
-    fn outcome(&mut self, fields: &SummaryFields<'_>, place: RecordPlace) -> Option<()> {
-        let (key, status) = (id::key(&fields.call.0), text(fields.status.as_ref()));
+    fn outcome(&mut self, call: &str, fields: &RecordFields<'_>, place: RecordPlace) -> Option<()> {
+        let (key, status) = (id::key(call), text(fields.status.as_ref()));
         let Some(number) = self.open.remove(&key) else {
             self.strays.push((key, place));
             return Some(());

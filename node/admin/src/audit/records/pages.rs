@@ -11,12 +11,14 @@ use http::StatusCode;
 use tollbook_api::RecordPage;
 use tollbook_audit::Micros;
 use tollbook_audit::dir::Records;
+use tollbook_evidence::fields::RecordFields;
 
 use super::{Filter, RecordQueryParams, push_line, record_read_access};
 use crate::AdminContext;
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
-use crate::web::respond::{self, QueryParams};
+use crate::web::respond;
+use crate::web::respond::QueryParams;
 
 const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 500;
@@ -56,8 +58,7 @@ pub(crate) async fn page(
 /// The index of the first record at or after `time`; `None` if there is no such record.
 fn index_at(log: &Path, time: u64) -> io::Result<Option<u64>> {
     let is_late = |bytes: &[u8]| {
-        serde_json::from_slice::<super::FilterFields<'_>>(bytes)
-            .is_ok_and(|fields| fields.t >= time)
+        serde_json::from_slice::<RecordFields<'_>>(bytes).is_ok_and(|fields| fields.t >= time)
     };
     for record in Records::since(log, Micros(time))? {
         let (index, bytes) = record.map_err(io::Error::other)?;

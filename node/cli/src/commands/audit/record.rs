@@ -1,41 +1,8 @@
 //! Formats an audit record as one table row.
 
-use std::borrow::Cow;
-
 use jiff::Timestamp;
-use serde::Deserialize;
 
-/// The record fields that the table shows. `--output jsonl` prints all fields.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ShownRecord<'r> {
-    #[serde(borrow)]
-    k: Cow<'r, str>,
-    index: u64,
-    t: u64,
-    call: Option<Cow<'r, str>>,
-    #[serde(rename = "from")]
-    address: Option<Cow<'r, str>>,
-    label: Option<Cow<'r, str>>,
-    grant: Option<Cow<'r, str>>,
-    server_name: Option<Cow<'r, str>>,
-    method: Option<Cow<'r, str>>,
-    tool: Option<Cow<'r, str>>,
-    verdict: Option<Cow<'r, str>>,
-    rule: Option<Cow<'r, str>>,
-    status: Option<Cow<'r, str>>,
-    cause: Option<Cow<'r, str>>,
-    actor: Option<Cow<'r, str>>,
-    action: Option<Cow<'r, str>>,
-    name: Option<Cow<'r, str>>,
-    event: Option<Cow<'r, str>>,
-    source: Option<Cow<'r, str>>,
-    reason: Option<Cow<'r, str>>,
-    origin: Option<Cow<'r, str>>,
-    count: Option<u64>,
-    offered: Option<u64>,
-    shown: Option<u64>,
-}
+use tollbook_evidence::fields::RecordFields;
 
 /// The column titles for [`row`].
 pub(super) fn header() -> String {
@@ -49,7 +16,7 @@ fn columns(index: &str, time: &str, kind: &str, details: &str) -> String {
 
 /// Formats the index, time, kind and distinguishing fields of a record.
 pub(super) fn row(line: &[u8]) -> String {
-    let Ok(record) = serde_json::from_slice::<ShownRecord<'_>>(line) else {
+    let Ok(record) = serde_json::from_slice::<RecordFields<'_>>(line) else {
         // Possibly from a newer node. Print it verbatim rather than drop it.
         return String::from_utf8_lossy(line).into_owned();
     };
