@@ -1,7 +1,7 @@
 //! The modules of a crate, and those of each folder in it, import each other in one direction, so
 //! that each can be read without the others.
 //!
-//! A folder's parent file, such as `lib.rs` or `admin.rs`, is left out, because it names every
+//! A folder's parent file, such as `lib.rs` or `vault.rs`, is left out, because it names every
 //! module. What it re-exports counts as part of the module that defines it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -28,6 +28,9 @@ const TANGLED: &[&str] = &[
     "storage/audit/src/evidence",
     "storage/audit/src/read",
 ];
+
+/// Folders that are grouped by subject. Subjects use each other, so their files are checked.
+const BY_SUBJECT: &[&str] = &["node/admin/src", "raft/state/src"];
 
 /// Each crate's `src`, and each folder below it.
 fn folders(files: &[File]) -> BTreeSet<&str> {
@@ -105,28 +108,43 @@ fn imports_of(folder: &str, files: &[File]) -> Imports {
         let rest = path.strip_prefix(folder).unwrap_or_default();
         ["/lib.rs", "/main.rs", "/mod.rs", ".rs"].contains(&rest)
     };
+    let depth = if BY_SUBJECT.contains(&folder) { 2 } else { 1 };
     let modules = files
         .iter()
         .filter(|(path, _)| !is_parent(path) && !path.contains("/src/bin/"))
         .filter_map(|file| Some((inside(&file.0)?, file)))
         .filter(|(_, (path, _))| !tokens::is_for_tests(path));
     let modules: Vec<_> = modules.collect();
-    let names: BTreeSet<&str> = modules.iter().map(|(path, _)| module_of(path)).collect();
+    let names: BTreeSet<&str> = modules
+        .iter()
+        .map(|(path, _)| module_of(path, depth))
+        .collect();
     let mut handed_on = BTreeMap::new();
     for parent in files.iter().filter(|(path, _)| is_parent(path)) {
         find_handed_on(&tokens::shipped(parent), &names, &mut handed_on);
     }
     let (scope, mut imports) = (module_path(folder), Imports::new());
     for (path, file) in &modules {
-        let from = module_of(path);
+        let from = module_of(path, depth);
         let mut reached = Vec::new();
         find_reached(&tokens::shipped(file), &module_path(&file.0), &mut reached);
         for (path, line) in reached {
-            let Some([to, ..]) = path.strip_prefix(&*scope) else {
+            let Some(path @ [first, ..]) = path.strip_prefix(&*scope) else {
                 continue;
             };
-            let to = handed_on.get(to).unwrap_or(to);
-            if names.contains(&**to) && to != from {
+            let inner = path.get(..depth).map(|parts| parts.join("/"));
+            let inner = inner.filter(|inner| names.contains(&**inner));
+            // The name of a subject alone says nothing about which of its files is used.
+            let is_subject = |name: &&str| name.starts_with(&format!("{first}/"));
+            if inner.is_none() && path.len() < depth && names.iter().any(is_subject) {
+                continue;
+            }
+            let to = inner
+                .as_ref()
+                .or_else(|| handed_on.get(first))
+                .unwrap_or(first);
+            let is_family = module_of(from, 1) == to || module_of(to, 1) == from;
+            if names.contains(&**to) && to != from && !is_family {
                 let places = imports.entry(from.to_owned()).or_default();
                 let place = || format!("{}:{line}", file.0);
                 places.entry(to.clone()).or_insert_with(place);
@@ -136,12 +154,10 @@ fn imports_of(folder: &str, files: &[File]) -> Imports {
     imports
 }
 
-/// The module of a folder that a path inside the folder belongs to.
-fn module_of(path: &str) -> &str {
-    path.split('/')
-        .next()
-        .unwrap_or(path)
-        .trim_end_matches(".rs")
+/// The module, `depth` levels below a folder, that a path inside the folder belongs to.
+fn module_of(path: &str, depth: usize) -> &str {
+    let end = path.match_indices('/').nth(depth - 1);
+    path[..end.map_or(path.len(), |(at, _)| at)].trim_end_matches(".rs")
 }
 
 /// The path within its crate of a file's or folder's module.
@@ -314,6 +330,22 @@ fn a_cycle_is_found_and_each_of_its_imports_named() {
         ),
         "{found}"
     );
+}
+
+#[test]
+fn subjects_may_use_each_other_but_their_files_may_not() {
+    let found = |of_plan: &str| {
+        let files = [
+            ("lib.rs", ""),
+            ("grants/plan.rs", of_plan),
+            ("grants/checks.rs", ""),
+            ("roles/plan.rs", "use crate::grants::{checks, plan};\n"),
+            ("roles/checks.rs", ""),
+        ];
+        cycles(&files.map(|(path, text)| (format!("node/admin/src/{path}"), text.to_owned())))
+    };
+    tree::none(&found("use crate::roles::checks;\n"));
+    assert_eq!(found("use crate::roles::plan::Plan;\n").len(), 1);
 }
 
 #[test]
