@@ -22,6 +22,7 @@ from published import LISTS
 from report import draw_charts, print_results
 from results import FIGURE_NAMES, Results, read_results
 from slow_disk import run_slow_disk
+from tollbook_kit import Failure
 from workloads import SATURATING, WORKLOADS
 
 EXAMPLES = """examples:
@@ -189,7 +190,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         options.run(options)
-    except (BenchmarkError, OSError) as error:
+    except (Failure, OSError) as error:
         sys.exit(f"error: {error}")
     except KeyboardInterrupt:
         sys.exit(130)

@@ -13,6 +13,7 @@ from monitoring import Monitoring
 from peers import PEERS, Gateway
 from published import add_published
 from results import FIGURE_NAMES, OWN_ENDPOINT, UNMONITORED, WITHOUT_CAPTURE, Cell, Results, Row
+from tollbook_kit import Failure
 from workloads import SATURATING, WORKLOADS, Workload
 
 WARM_UP_SECONDS = 0.5
@@ -81,7 +82,7 @@ class Comparison:
                 row.cells[name] = Cell()
                 try:
                     gateways[name] = PEERS[name](stack, self.machine, workload)
-                except BenchmarkError as error:
+                except Failure as error:
                     exclude(row, name, error)
         if workload.compares_capture and self.builds:
             cluster = Cluster(stack, self.machine, workload, next(iter(self.builds.values())))
@@ -120,7 +121,7 @@ class Comparison:
         for name in names[first:] + names[:first]:
             try:
                 figures = measure(self.machine, gateways[name], workload, seconds, self.generator)
-            except BenchmarkError as error:
+            except Failure as error:
                 if isinstance(gateways[name], Cluster):
                     raise BenchmarkError(f"{name}, {row.title}: {error}") from None
                 exclude(row, name, error)
@@ -133,7 +134,7 @@ class Comparison:
         progress(f"  {step}, {FIGURE_NAMES[row.figures[0]]}: {values}")
 
 
-def exclude(row: Row, peer: str, error: BenchmarkError) -> None:
+def exclude(row: Row, peer: str, error: Failure) -> None:
     """A peer that cannot serve a workload gets a reason in place of figures."""
     cell = row.cells[peer]
     if isinstance(error, Unsupported):

@@ -3,29 +3,28 @@
 import os
 import resource
 import shutil
-import signal
-import socket
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+import tollbook_kit
+from tollbook_kit import Failure
+
 HERE = Path(__file__).parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/tollbook/target"))
 CACHE = TARGET.parent
-START_OR_STOP_SECONDS = 60
 FREE_BYTES_MIN = 2 << 30
 SYNC_SAMPLES = 200
 
 Command = Sequence[str | Path]
 
 
-class BenchmarkError(Exception):
+class BenchmarkError(Failure):
     """Ends the run with a message."""
 
 
@@ -47,19 +46,15 @@ def find_program(name: str) -> Path:
 
 
 def unprofiled() -> dict[str, str]:
-    """An environment in which an instrumented binary adds nothing to the training profile."""
-    return {**os.environ, "LLVM_PROFILE_FILE": os.devnull}
+    """Variables with which an instrumented binary adds nothing to the training profile."""
+    return {"LLVM_PROFILE_FILE": os.devnull}
 
 
 def output_of(command: Command) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, env=unprofiled(), stdin=subprocess.DEVNULL)
-    if done.returncode:
-        words = " ".join(map(str, command))
-        raise BenchmarkError(f"`{words}` failed: {done.stderr.strip() or done.stdout.strip()}")
-    return done.stdout.strip()
+    return tollbook_kit.run(*command, env=unprofiled()).strip()
 
 
-class Process:
+class Process(tollbook_kit.Process):
     """A child process on the given cores. It is killed, at the latest, when `stack` closes."""
 
     def __init__(
@@ -70,49 +65,13 @@ class Process:
         log: Path,
         environment: Mapping[str, str] | None = None,
     ) -> None:
-        self.name = Path(command[0]).name
-        self.log = log
-        pinned = ["taskset", "--cpu-list", ",".join(map(str, cores)), *map(str, command)]
-        with log.open("wb") as file:
-            self.child = subprocess.Popen(pinned, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=environment)
-        stack.callback(self.child.wait)
-        stack.callback(self.child.kill)
-
-    def failure(self, what: str) -> BenchmarkError:
-        output = self.log.read_text(errors="replace")[-2000:].strip()
-        return BenchmarkError(f"{self.name} {what}; its last output: {output or 'none'}")
-
-    def wait_until(self, is_ready: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + START_OR_STOP_SECONDS
-        while not is_ready():
-            if self.child.poll() is not None:
-                raise self.failure(f"exited with {self.child.returncode} at startup")
-            if time.monotonic() > deadline:
-                raise self.failure(f"was not ready within {START_OR_STOP_SECONDS} s")
-            time.sleep(0.02)
-
-    def wait_for_port(self, port: int) -> None:
-        def listens() -> bool:
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", port)) == 0
-
-        self.wait_until(listens)
-
-    def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
-        """Requires a normal exit, which is also when an instrumented binary writes its profile."""
-        self.child.send_signal(how)
-        if code := self.wait(START_OR_STOP_SECONDS):
-            raise self.failure(f"exited with {code}")
-
-    def wait(self, seconds: float) -> int:
-        try:
-            return self.child.wait(seconds)
-        except subprocess.TimeoutExpired:
-            raise self.failure(f"did not exit within {seconds} s") from None
+        super().__init__(log, *command, env=environment)
+        log.unlink(missing_ok=True)
+        self.start(stack, ["taskset", "--cpu-list", ",".join(map(str, cores))])
 
     def cpu_seconds(self) -> float:
         """User and system time of all threads."""
-        if self.child.poll() is not None:
+        if self.has_exited():
             raise self.failure(f"exited with {self.child.returncode}")
         # The ID that clock_getcpuclockid(3) returns on Linux. /proc counts only in steps of 10 ms.
         return time.clock_gettime(~self.child.pid << 3 | 2)
@@ -130,12 +89,6 @@ class Process:
     def memory_mb(self) -> float:
         pages = int(Path(f"/proc/{self.child.pid}/statm").read_text().split()[1])
         return pages * resource.getpagesize() / 1e6
-
-
-def free_port(kind: socket.SocketKind = socket.SOCK_STREAM) -> int:
-    with socket.socket(type=kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 @dataclass(frozen=True)

@@ -6,8 +6,9 @@ from contextlib import ExitStack
 from urllib.request import ProxyHandler, Request, build_opener
 
 from cluster import Cluster
-from machine import BenchmarkError, Machine, free_port, progress
+from machine import BenchmarkError, Machine, progress
 from nginx import listen, start_nginx
+from tollbook_kit import free_port
 
 SCRAPE_SECONDS = 1
 # The position is committed once a second, so that much lag is normal.
@@ -33,8 +34,8 @@ class Monitoring:
     def attach(self, cluster: Cluster) -> None:
         url, ca = f"https://127.0.0.1:{self.export_port}", self.machine.certificate
         cluster.command("destination", "add", "siem", "--type=http", "--url", url, "--receiver-ca-file", ca)
-        token = (cluster.nodes[0] / "admin.token").read_text().strip()
-        url = f"http://127.0.0.1:{cluster.admin_ports[0]}/metrics"
+        token = (cluster.nodes[0].dir / "admin.token").read_text().strip()
+        url = f"http://{cluster.nodes[0].admin}/metrics"
         request = Request(url, headers={"Authorization": f"Bearer {token}"})
         self.stopped = threading.Event()
         self.scraper = threading.Thread(target=self.scrape, args=(request,), daemon=True)

@@ -1,12 +1,12 @@
 """Starts nginx, and configures it as a minimal MCP server that logs each call."""
 
-import os
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from machine import CACHE, BenchmarkError, Machine, Process, find_program, free_port
+from machine import CACHE, BenchmarkError, Machine, Process, find_program
+from tollbook_kit import free_port
 from workloads import (
     ARGUMENTS,
     SESSION_REVISION,
@@ -52,7 +52,7 @@ def start_nginx(stack: ExitStack, folder: Path, cores: Sequence[int], http: str,
             {http}
         }}""")
     command = [str(find_program("nginx")), "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]
-    return Process(stack, command, cores, folder / "nginx.log", {**os.environ, **KEEP_MEMORY})
+    return Process(stack, command, cores, folder / "nginx.log", KEEP_MEMORY)
 
 
 def listen(machine: Machine, port: int, tls: bool) -> str:

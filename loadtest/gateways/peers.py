@@ -5,8 +5,9 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from client import Client
-from machine import BenchmarkError, Machine, Process, Unsupported, find_program, free_port
+from machine import BenchmarkError, Machine, Process, Unsupported, find_program
 from nginx import Upstream, listen, start_nginx
+from tollbook_kit import free_port
 from workloads import AMOUNT_MAX, SESSION_REVISION, TOOL, Endpoint, Workload, compact
 
 SESSIONS_MAX = 64

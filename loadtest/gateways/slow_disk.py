@@ -38,7 +38,7 @@ class Check:
 
 def checks(cluster: Cluster) -> list[Check]:
     data = cluster.endpoint
-    health = Endpoint(cluster.admin_ports[0], "/healthz")
+    health = Endpoint(cluster.nodes[0].admin_port, "/healthz")
     ready, stranger = replace(data, path="/readyz"), replace(data, token="unknown")
     call, denied = data.call_body(), data.call_body(denied=True)
     admit = PROMPT_SECONDS + ADMIT_SECONDS

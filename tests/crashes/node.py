@@ -11,12 +11,11 @@ import pathlib
 import re
 import shutil
 import signal
-import socket
 import struct
 import subprocess
 import threading
-import time
 
+import tollbook_kit
 from tools import RULES, Tools
 
 PATIENCE = 30
@@ -26,15 +25,6 @@ META = {
     "io.modelcontextprotocol/protocolVersion": "2026-07-28",
     "io.modelcontextprotocol/clientCapabilities": {},
 }
-
-
-def until(true, what):
-    """Looks again and again; a node that hangs is a finding."""
-    end = time.monotonic() + PATIENCE
-    while not true():
-        if time.monotonic() > end:
-            raise TimeoutError(f"{what}: not within {PATIENCE} s")
-        time.sleep(0.005)
 
 
 class Upstream(http.server.BaseHTTPRequestHandler):
@@ -67,15 +57,15 @@ class Upstream(http.server.BaseHTTPRequestHandler):
             pass
 
 
-class Node:
+class Node(tollbook_kit.Node):
     """One directory, whether its process runs or not."""
 
     numbers = itertools.count(1)
+    timeout = PATIENCE
 
-    def __init__(self, programs, home, **environment):
-        self.programs, self.home, self.dir = programs, home, home / "node"
-        self.environment = {**os.environ, **environment}
-        self.process = self.tracer = None
+    def __init__(self, binaries, home, **environment):
+        super().__init__(binaries / "tollbook", home / "node", env=environment)
+        self.home, self.tracer = home, None
         self.answers, self.refusals = {}, collections.Counter()
         self.policies = {}  # revisions that were acknowledged
         self.book, self.allowed, self.denied = [], {}, set()
@@ -84,20 +74,10 @@ class Node:
         Upstream.arguments.clear()
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Upstream)
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        kinds = [socket.SOCK_STREAM, socket.SOCK_STREAM, socket.SOCK_DGRAM]
-        held = [socket.socket(socket.AF_INET, kind) for kind in kinds]
-        for one in held:
-            one.bind(("127.0.0.1", 0))
-        self.data, self.admin, self.peer = (f"127.0.0.1:{one.getsockname()[1]}" for one in held)
-        for one in held:
-            one.close()
-        self.run("init", "--listen", self.data, "--admin", self.admin, "--peer", self.peer)
-        self.start()
+        self.serve()
         self.run("server", "add", "witness", "--url", f"http://127.0.0.1:{server.server_port}/mcp")
-        (home / "free.json").write_text(json.dumps({"version": "1", "tools": RULES}))
-        self.run("policy", "apply", "free", str(home / "free.json"))
-        grant = ["grant", "create", "caller", "--server", "witness", "--policy", "free"]
-        self.grant = json.loads(self.run(*grant, "--owner", "ann", "--output", "json"))
+        self.apply_policy("free", {"version": "1", "tools": RULES})
+        self.grant = self.create_grant("caller", "witness", "free", "--owner", "ann")
         self.auditor = self.run("role", "add", "carol", "--role", "auditor").strip()
         self.tools = Tools(self.run, self.send, home)
         self.tools.approve(next(self.numbers))
@@ -105,11 +85,12 @@ class Node:
 
     def run(self, *words, may_fail=False):
         """What a command prints; nothing where it failed and may."""
-        command = [self.programs / "tollbook", *words, "--dir", self.dir]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
-        if done.returncode and not may_fail:
-            raise RuntimeError(f"tollbook {' '.join(words)}: {done.stderr}")
-        return done.stdout if done.returncode == 0 else ""
+        try:
+            return super().run(*words)
+        except tollbook_kit.Failure:
+            if may_fail:
+                return ""
+            raise
 
     def put_policy(self, at):
         """A policy of a megabyte, another one each time."""
@@ -122,46 +103,39 @@ class Node:
         if said:
             self.policies[name] = json.loads(said)["revision"]
 
-    def start(self, *wrap):
-        """Starts it, under another program perhaps; whether it became ready."""
-        command = [*wrap, self.programs / "tollbook", "serve", "--dir", self.dir]
-        log = self.home / "node.log"
-        with open(log, "ab") as said:
-            begin = said.tell()
-            self.process = subprocess.Popen(command, stderr=said, env=self.environment)
+    def becomes_ready(self, *wrapper):
+        """Starts the node, under `wrapper` if there is one. A fault may end it before it is ready."""
+        self.start(wrapper=wrapper)
         # Not `/readyz`: it says yes before the calls of earlier lives are closed.
-        until(lambda: self.ended() or b"\nready " in b"\n" + log.read_bytes()[begin:], "a start")
-        return not self.ended()
+        self.wait_until(lambda: self.has_exited() or self.READY in self.output())
+        return not self.has_exited()
 
     def pid(self):
         """Of the node itself: what it was started under is its parent."""
-        pid = self.process.pid
-        wrapped = self.process.args[0] != self.programs / "tollbook"
+        pid = self.child.pid
+        wrapped = self.child.args[0] != self.binary
         children = pathlib.Path(f"/proc/{pid}/task/{pid}/children")
         return int(children.read_text().split()[0]) if wrapped else pid
 
-    def ended(self):
-        return self.process.poll() is not None
-
     def attach(self, *tracer):
         """Has a process that runs traced from here on."""
-        command = [*tracer, "-p", str(self.process.pid)]
+        command = [*tracer, "-p", str(self.child.pid)]
         self.tracer = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
         for line in self.tracer.stderr:
             if "attached" in line:
                 return
-        if not self.ended():
+        if not self.has_exited():
             raise RuntimeError("strace cannot attach: this needs root")
 
     def stop(self, how=signal.SIGTERM):
         """How it ended, as its parent sees it."""
-        if not self.ended():
+        if not self.has_exited():
             os.kill(self.pid(), how)
-        self.process.wait(PATIENCE)
+        self.child.wait(PATIENCE)
         if self.tracer:
             self.tracer.communicate(timeout=PATIENCE)
             self.tracer = None
-        return self.process.returncode
+        return self.child.returncode
 
     def send(self, tool: str, argument: int) -> str:
         """One call on a connection of its own; the answer."""
@@ -200,7 +174,7 @@ class Node:
                 self.call(line)
             except (OSError, http.client.HTTPException):
                 line.close()
-                if self.ended():
+                if self.has_exited():
                     return
 
     def callers(self, pause=PAUSE):
@@ -220,20 +194,20 @@ class Node:
     def served(self, count):
         """Waits for so many more answers, or for the node's end."""
         goal = len(self.answers) + count
-        until(lambda: len(self.answers) >= goal or self.ended(), "answers")
+        self.wait_until(lambda: len(self.answers) >= goal or self.has_exited(), "respond")
 
-    def verify(self):
+    def restart_and_check(self):
         """Starts it again, stops it in good order and holds its book against all that was seen."""
         known = self.home / "known"
         # What was published before the crash must be continued.
         shutil.copy(self.dir / "log/checkpoint", known)
-        if not self.start():
-            return [f"it does not start again: exit {self.process.returncode}"]
+        if not self.becomes_ready():
+            return [f"it does not start again: exit {self.child.returncode}"]
         self.tools.look()
         self.payloads = self.read_payloads()
         if code := self.stop():
             return [f"it does not stop in good order: exit {code}"]
-        command = [self.programs / "tollbook-verify", self.dir, "--known", known]
+        command = [self.binary.with_name("tollbook-verify"), self.dir, "--known", known]
         verdict = subprocess.run(command, capture_output=True, text=True)
         broken = [f"tollbook-verify: {verdict.stdout}"] if verdict.returncode else []
         return broken + self.read() + list(self.judge())

@@ -14,7 +14,9 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from node import Node, until
+sys.dont_write_bytecode = True
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "kit"))
+from node import Node
 
 # By these calls state reaches the disk, and words reach others.
 WRITES = (
@@ -57,7 +59,7 @@ class Sweep:
             shutil.rmtree(self.node.home)
         home = pathlib.Path(tempfile.mkdtemp(dir=self.home))
         self.node = Node(self.options.programs, home)
-        self.node.start()
+        self.node.becomes_ready()
         end = self.node.callers(pause=0)
         self.node.served(CALLS_TO_PURGE)
         end()
@@ -68,7 +70,7 @@ class Sweep:
         acts. How it ended."""
         node = self.node
         self.began = {"start": time.time()}
-        if not node.start(*(tracer if act in (None, "start") else ())):
+        if not node.becomes_ready(*(tracer if act in (None, "start") else ())):
             return node.stop()
         end = node.callers()
         try:
@@ -96,7 +98,7 @@ class Sweep:
         shutil.rmtree(guest, ignore_errors=True)
         join = ["join", node.peer, "--name", "guest", "--token-file", token, "--dir", guest]
         listen = ["--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
-        subprocess.run([node.programs / "tollbook", *join, *listen], capture_output=True)
+        subprocess.run([node.binary, *join, *listen], capture_output=True)
         node.run("cluster", "remove", "guest", may_fail=True)
 
     def fill(self, count=FILL):
@@ -119,7 +121,7 @@ class Sweep:
     def points(self):
         """What a node writes where and when, and how often one thread does so at most: strace
         counts by threads."""
-        self.node.start()
+        self.node.becomes_ready()
         self.node.stop(9)
         self.life(self.strace(WRITES))
         counts, most = collections.Counter(), {}
@@ -238,7 +240,7 @@ class Sweep:
         crashed = self.node.home / "crashed"
         shutil.rmtree(crashed, ignore_errors=True)
         shutil.copytree(self.node.dir, crashed)
-        if broken := self.node.verify():
+        if broken := self.node.restart_and_check():
             self.violations += len(broken)
             print(f"{what}: {len(broken)} violations, kept in {self.node.home}")
             print(*broken[:5], sep="\n", flush=True)
@@ -291,17 +293,17 @@ class Sweep:
             self.node = node = Node(
                 self.options.programs, home, TOLLBOOK_LIMITS_DISK_RESERVE=str(reserve))
             try:
-                node.start()
+                node.becomes_ready()
                 end = node.callers(pause=0)
                 full = lambda: sum(map(node.refusals.get, filter(UNSERVED, node.refusals)))
-                until(lambda: full() > 100 or node.ended(), "a full disk")
-                ready, served = not node.ended(), len(node.answers)
+                node.wait_until(lambda: full() > 100 or node.has_exited(), "fill the disk")
+                ready, served = not node.has_exited(), len(node.answers)
                 end()
                 ended = node.stop()
                 print(f"reserve {reserve}: {served} calls served; refused {dict(node.refusals)}; "
                       f"{'it went on' if ready else 'it stopped itself'}, ended with {ended}")
                 subprocess.run(["mount", "-o", f"remount,size={64 * DISK}", disk], check=True)
-                broken = node.verify()
+                broken = node.restart_and_check()
                 self.violations += len(broken)
                 for line in broken[:5]:
                     print(line)

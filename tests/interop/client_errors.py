@@ -3,11 +3,10 @@ reach such a client as a message and for what servers and proxies do. Whatever i
 work, and the one in trouble must end as an error that says why. Started by `run`."""
 
 import concurrent.futures
+import contextlib
 import gzip
 import json
 import pathlib
-import shutil
-import socket
 import subprocess
 import sys
 import tempfile
@@ -16,8 +15,8 @@ import time
 import types
 import urllib.parse
 
-from gateway import Gate
 from relay import Relay, Reply
+from tollbook_kit import Node, Process, free_port
 
 HERE = pathlib.Path(__file__).parent
 PEERS, TOLLBOOK = pathlib.Path(sys.argv[1]), sys.argv[2]
@@ -45,10 +44,10 @@ CONFIG = {"LIMITS_REPLY_BYTES": "1MiB", "LIMITS_UPSTREAM_CONNECTIONS": "6", "LIM
 class Way:
     """One client's way through the gate: a relay on each side, and a grant."""
 
-    def __init__(self, gate, name, server):
+    def __init__(self, node, name, server):
         self.back = Relay(server, self.answer)
-        gate.run("server", "add", name, "--on-change=note", "--url", self.back.url("/mcp"))
-        self.grant = gate.grant(name, name, "all")
+        node.run("server", "add", name, "--on-change=note", "--url", self.back.url("/mcp"))
+        self.grant = node.create_grant(name, name, "all")
         self.front = Relay(self.grant["endpoint"], self.ask)
         self.url = self.front.url(urllib.parse.urlsplit(self.grant["endpoint"]).path)
 
@@ -239,49 +238,30 @@ def is_good(seen):
     return isinstance(seen, dict) and "error" not in seen and not seen.get("isError") and "1250" in json.dumps(seen)
 
 
-def free_port():
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        return one.getsockname()[1]
-
-
-def listens(port):
-    for _ in range(600):
-        with socket.socket() as one:
-            if one.connect_ex(("127.0.0.1", port)) == 0:
-                return
-        time.sleep(0.05)
-    sys.exit("the server did not listen within 30 s")
-
-
 def main():
-    began, work = time.monotonic(), pathlib.Path(tempfile.mkdtemp(prefix="tollbook-troubles-"))
-    port = free_port()
-    server = subprocess.Popen([PYTHON, str(HERE / "server.py"), str(port)],
-                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    try:
-        listens(port)
-        gate = Gate(TOLLBOOK, work, **{f"TOLLBOOK_{key}": value for key, value in CONFIG.items()})
-        gate.policy("all", POLICY)
-        gate.run("server", "add", "direct", "--on-change=note", "--url", f"http://127.0.0.1:{port}/mcp")
+    began, port = time.monotonic(), free_port()
+    with tempfile.TemporaryDirectory(prefix="tollbook-troubles-") as folder, contextlib.ExitStack() as stack:
+        work = pathlib.Path(folder)
+        Process(work / "server.log", PYTHON, HERE / "server.py", str(port)).start(stack).wait_for_port(port)
+        settings = {f"TOLLBOOK_{key}": value for key, value in CONFIG.items()}
+        node = Node(TOLLBOOK, work / "node", env=settings).serve(stack)
+        node.apply_policy("all", POLICY)
+        node.run("server", "add", "direct", "--on-change=note", "--url", f"http://127.0.0.1:{port}/mcp")
         # Its first answer takes a server seconds, which is none of the troubles here.
         converse("PyPI mcp 2, legacy", f"http://127.0.0.1:{port}/mcp", "-", [])
         wrong = []
         with concurrent.futures.ThreadPoolExecutor(len(CLIENTS)) as clients:
             running = []
             for at, kind in enumerate(CLIENTS):
-                way = Way(gate, f"way-{at}", f"http://127.0.0.1:{port}")
+                way = Way(node, f"way-{at}", f"http://127.0.0.1:{port}")
                 running.append(clients.submit(converse, kind, way.url, way.grant["token"], TROUBLES))
-                other = gate.grant(f"large-{at}", "direct", "all")
+                other = node.create_grant(f"large-{at}", "direct", "all")
                 running.append(clients.submit(converse, kind, other["endpoint"], other["token"], LARGE))
             # What a lost session fails at later says nothing new.
             for one in running:
                 wrong += one.result()[:3]
-        gate.stop()
-    finally:
-        server.terminate()
-        server.wait(30)
-        shutil.rmtree(work)
+        node.stop()
+        node.verify()
     print("\n".join(wrong))
     calls = len(CLIENTS) * len(TROUBLES + LARGE)
     print(f"troubles: {calls} in {time.monotonic() - began:.0f} s, {len(wrong)} of them wrong")

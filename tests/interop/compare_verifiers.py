@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 
-from gateway import Gate
+from tollbook_kit import Node
 
 TREE = pathlib.Path(__file__).parents[2]
 sys.path.insert(0, str(TREE / "storage/audit"))
@@ -35,20 +35,21 @@ TOKENS += ['"ok"', '"unknown"', '"lead"', '"seal"', '"erase"', "2", "1"]
 
 def make(work):
     """The directory of a node that was killed: a signed part and records above it."""
-    gate = Gate(str(pathlib.Path(VERIFY).with_name("tollbook")), work)
+    node = Node(pathlib.Path(VERIFY).with_name("tollbook"), pathlib.Path(work, "node"))
+    node.env["TOLLBOOK_STDIO_MODE"] = "confined"
+    node.serve()
     try:
-        gate.run("server", "add", "time", "--stdio", last=[sys.executable, "-m", "mcp_server_time"])
-        gate.policy("p", {"version": "1", "default": "deny", "tools": {"get_current_time": {}}})
-        grant = gate.grant("one", "time", "p")
+        node.run("server", "add", "time", "--stdio", "--", sys.executable, "-m", "mcp_server_time")
+        node.apply_policy("p", {"version": "1", "default": "deny", "tools": {"get_current_time": {}}})
+        grant = node.create_grant("one", "time", "p")
         steps = [{"list": True}, {"call": "get_current_time", "arguments": {"timezone": "UTC"}}]
         steps += [{"call": "convert_time", "arguments": {}}] + steps[1:] * 9
         client = [sys.executable, str(TREE / "tests/interop/client.py")]
         client += [grant["endpoint"], grant["token"], json.dumps(steps)]
         subprocess.run(client, check=True, capture_output=True, timeout=90)
     finally:
-        gate.process.kill()
-        gate.process.wait()
-    return pathlib.Path(gate.dir)
+        node.kill()
+    return node.dir
 
 
 def read(folder):

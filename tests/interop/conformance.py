@@ -1,16 +1,15 @@
 """The official conformance suite, against a server alone and against the same server behind the gate,
 over HTTP, as a program and at `/mcp/`: check by check the same, but for what stands in EXPECTED. Started by `run`."""
 
+import contextlib
 import json
 import pathlib
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
-import time
 
-from gateway import Gate
+from tollbook_kit import Node, Process, free_port
 
 PEERS = pathlib.Path(sys.argv[1])
 TOLLBOOK = sys.argv[2]
@@ -42,21 +41,6 @@ EXPECTED_MERGED = {
 }
 
 
-def free_port():
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        return one.getsockname()[1]
-
-
-def listens(port):
-    for _ in range(600):
-        with socket.socket() as one:
-            if one.connect_ex(("127.0.0.1", port)) == 0:
-                return
-        time.sleep(0.05)
-    sys.exit("a peer did not listen within 30 s")
-
-
 def checks(port, revision, work, name):
     """Status by scenario and check."""
     out = work / f"{name}-{revision}"
@@ -76,29 +60,25 @@ def checks(port, revision, work, name):
 
 
 def main():
-    work = pathlib.Path(tempfile.mkdtemp(prefix="tollbook-conformance-"))
-    server = str(PEERS / "conformance_server.mjs")
-    started, failed = [], False
-    try:
-        gate = Gate(TOLLBOOK, work)
-        direct = free_port()
-        started.append(subprocess.Popen([NODE, server, str(direct)]))
-        listens(direct)
+    server, failed = str(PEERS / "conformance_server.mjs"), False
+    with tempfile.TemporaryDirectory(prefix="tollbook-conformance-") as folder, contextlib.ExitStack() as stack:
+        work, direct = pathlib.Path(folder), free_port()
+        node = Node(TOLLBOOK, work / "node", env={"TOLLBOOK_STDIO_MODE": "confined"}).serve(stack)
+        Process(work / "server.log", NODE, server, str(direct)).start(stack).wait_for_port(direct)
         # The suite also calls tools that the server does not list.
-        gate.run("server", "add", "http", "--on-change=note", "--url", f"http://localhost:{direct}/mcp")
-        gate.run("server", "add", "program", "--on-change=note", "--stdio", last=[NODE, server, "stdio"])
-        gate.policy("all", ALLOW)
+        node.run("server", "add", "http", "--on-change=note", "--url", f"http://localhost:{direct}/mcp")
+        node.run("server", "add", "program", "--on-change=note", "--stdio", "--", NODE, server, "stdio")
+        node.apply_policy("all", ALLOW)
         ports = {"direct": direct}
-        grants = {name: gate.grant(name, name, "all") for name in ["http", "program"]}
+        grants = {name: node.create_grant(name, name, "all") for name in ["http", "program"]}
         # Its second server shows no tools, so that the suite sees the same lists.
-        grants["merged"] = gate.grant("merged", "http", "all")
-        gate.run("grant", "add-server", "merged", "program")
+        grants["merged"] = node.create_grant("merged", "http", "all")
+        node.run("grant", "add-server", "merged", "program")
         for name, grant in grants.items():
             ports[name] = free_port()
             url, prefix = (grant["address"], "http") if name == "merged" else (grant["endpoint"], "")
             adds = [NODE, str(PEERS / "token_proxy.mjs"), str(ports[name]), url, grant["token"], prefix]
-            started.append(subprocess.Popen(adds))
-            listens(ports[name])
+            Process(work / f"{name}.log", *adds).start(stack).wait_for_port(ports[name])
         for revision in REVISIONS:
             alone = checks(direct, revision, work, "direct")
             for name in grants:
@@ -112,11 +92,8 @@ def main():
                 print(f"{revision}, {name}: {good} of {len(seen)} checks pass, {len(differ)} differ", flush=True)
                 for key in differ:
                     print(f"  {key}: alone {alone.get(key)}, through the gate {seen.get(key)}")
-        gate.stop()
-    finally:
-        for process in started:
-            process.terminate()
-        shutil.rmtree(work)
+        node.stop()
+        node.verify()
     sys.exit(1 if failed else 0)
 
 

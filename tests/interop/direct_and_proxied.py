@@ -1,17 +1,15 @@
 """Real MCP clients and servers with a gate between: what they see through it against what they see
 without it, and what the book says. Needs the packages of requirements.txt and package.json."""
 
+import contextlib
 import json
-import os
 import pathlib
-import shutil
-import signal
-import socket
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.request
+
+from tollbook_kit import Node, Process, free_port
 
 HERE = pathlib.Path(__file__).parent
 PEERS = pathlib.Path(sys.argv[1])  # where the packages are installed
@@ -26,31 +24,6 @@ def check(claim, ok, shown=None):
     print(("ok      " if ok else "FAILED  ") + claim, flush=True)
     if not ok:
         print("        ", json.dumps(shown), flush=True)
-
-
-def free_port():
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        return one.getsockname()[1]
-
-
-def wait_for(port, process):
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        if process.poll() is not None:
-            sys.exit(f"a peer ended with {process.returncode} before it listened")
-        with socket.socket() as one:
-            if one.connect_ex(("127.0.0.1", port)) == 0:
-                return
-        time.sleep(0.05)
-    sys.exit("a peer did not listen within a minute")
-
-
-def tollbook(*args, text=None):
-    done = subprocess.run([TOLLBOOK, *args], input=text, capture_output=True, text=True)
-    if done.returncode:
-        sys.exit(f"tollbook {' '.join(args)}: {done.stderr}")
-    return done.stdout
 
 
 def client(kind, url, token, steps):
@@ -139,66 +112,28 @@ def try_everything(kind, direct, endpoint, token):
 
 
 def main():
-    work = pathlib.Path(tempfile.mkdtemp(prefix="tollbook-peers-"))
-    started = []
-    try:
-        run(work, started)
-    finally:
-        for process in reversed(started):
-            process.send_signal(signal.SIGTERM)
-        for process in started:
-            process.wait(30)
-        shutil.rmtree(work)
+    with tempfile.TemporaryDirectory(prefix="tollbook-peers-") as work, contextlib.ExitStack() as stack:
+        run(pathlib.Path(work), stack)
     print(f"peers: {passed} passed, {failed} failed")
     sys.exit(1 if failed else 0)
 
 
-def run(work, started):
+def run(work, stack):
     ledger, everything = free_port(), free_port()
-    started.append(
-        subprocess.Popen(
-            [PYTHON, str(HERE / "server.py"), str(ledger)],
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
-    )
-    started.append(
-        subprocess.Popen(
-            [str(PEERS / "node_modules/.bin/mcp-server-everything"), "streamableHttp"],
-            env={**os.environ, "PORT": str(everything)},
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
-    )
-    wait_for(ledger, started[0])
-    wait_for(everything, started[1])
-
-    node = str(work / "node")
-    tollbook("init", "--dir", node, "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
-    serve = subprocess.Popen(
-        [TOLLBOOK, "serve", "--dir", node], stderr=subprocess.PIPE, text=True
-    )
-    started.append(serve)
-    for line in serve.stderr:
-        if line.startswith("ready "):
-            break
-    else:
-        sys.exit("tollbook serve ended before it was ready")
-
-    at = ["--dir", node]
+    Process(work / "ledger.log", PYTHON, HERE / "server.py", str(ledger)).start(stack).wait_for_port(ledger)
+    command = [PEERS / "node_modules/.bin/mcp-server-everything", "streamableHttp"]
+    Process(work / "everything.log", *command, env={"PORT": str(everything)}).start(stack).wait_for_port(everything)
+    node = Node(TOLLBOOK, work / "node").serve(stack)
     direct = {
         "ledger": f"http://127.0.0.1:{ledger}/mcp",
         "everything": f"http://127.0.0.1:{everything}/mcp",
     }
     for name, url in direct.items():
-        tollbook("server", "add", name, "--url", url, *at)
-        tollbook("policy", "apply", name, str(HERE / f"{name}.policy.json"), *at)
+        node.run("server", "add", name, "--url", url)
+        node.run("policy", "apply", name, HERE / f"{name}.policy.json")
 
     def grant(server, name):
-        made = json.loads(
-            tollbook("grant", "create", name, "--server", server, "--policy", server,
-                     "--output", "json", *at)
-        )
+        made = node.create_grant(name, server, server)
         return made["endpoint"], made["token"]
 
     def counters():
@@ -213,15 +148,13 @@ def run(work, started):
     seen = client("ts", grant("ledger", "wrong")[0], "tbg_no", [{"list": True}])
     check("ts: a bad token gets no session", "failed" in seen[0], seen)
 
-    denials = [json.loads(line) for line in tollbook(
-        "audit", "search", "--verdict", "deny", "--output", "jsonl", *at).splitlines()]
-    check("the book has all ten denials", len(denials) == 10, denials)
-    serve.send_signal(signal.SIGTERM)
-    check("the gate stops in good order", serve.wait(40) == 0)
-    verdict = subprocess.run(
-        [TOLLBOOK, "audit", "verify", node, "--json"], capture_output=True, text=True
-    )
-    check("the book is valid", json.loads(verdict.stdout)["verdict"] == "valid", verdict.stdout)
+    denials = [json.loads(line) for line in node.run(
+        "audit", "search", "--verdict", "deny", "--output", "jsonl").splitlines()]
+    check("the audit log has all ten denials", len(denials) == 10, denials)
+    node.child.terminate()
+    check("the gateway stops in good order", node.wait(40) == 0)
+    report = node.verify()
+    check("the audit log is valid", json.loads(report)["verdict"] == "valid", report)
 
 
 main()

@@ -1,19 +1,18 @@
 """Tests each published client with each published server through the gateway, and writes the table
 in docs/reference/compatibility.md. A cell that is not `yes` fails the run. Started by `run`."""
 
+import contextlib
 import http.server
 import json
 import os
 import pathlib
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
-import time
 
-from gateway import Gate
+from tollbook_kit import Node, Process, free_port, secret_file
 
 HERE = pathlib.Path(__file__).parent
 PEERS = pathlib.Path(sys.argv[1])
@@ -100,20 +99,10 @@ class Sse:
     def __init__(self, command):
         self.command = command
 
-    def start(self):
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            port = free.getsockname()[1]
-        environment = {**os.environ, "PORT": str(port)}
-        self.process = subprocess.Popen(
-            self.command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-        )
-        for _ in range(300):
-            with socket.socket() as probe:
-                if probe.connect_ex(("127.0.0.1", port)) == 0:
-                    return f"http://127.0.0.1:{port}/sse"
-            time.sleep(0.1)
-        sys.exit(f"{self.command} does not listen")
+    def start(self, stack, work):
+        port = free_port()
+        Process(work / "sse.log", *self.command, env={"PORT": str(port)}).start(stack).wait_for_port(port)
+        return f"http://127.0.0.1:{port}/sse"
 
 
 def policy(works, denied):
@@ -189,16 +178,15 @@ def prepare(work):
     return f"http://127.0.0.1:{web.server_port}/"
 
 
-def all_at_once(gate: Gate, work: pathlib.Path, calls: dict[str, tuple[dict, str]]) -> list[list[str]]:
+def all_at_once(node: Node, work: pathlib.Path, calls: dict[str, tuple[dict, str]]) -> list[list[str]]:
     """Each client lists and calls the tools of all servers through one URL, and through tool search."""
     first = next(iter(calls))
-    grant, secret = gate.grant("all", first, first), work / "all.token"
-    secret.touch(0o600)
-    secret.write_text(grant["token"])
-    gate.run("grant", "remove-server", "all", first)
+    grant = node.create_grant("all", first, first)
+    secret = secret_file(work / "all.token", grant["token"])
+    node.run("grant", "remove-server", "all", first)
     direct = []
     for at, (name, (works, _)) in enumerate(calls.items()):
-        gate.run("grant", "add-server", "all", name, "--policy", name, "--prefix", f"s{at}")
+        node.run("grant", "add-server", "all", name, "--policy", name, "--prefix", f"s{at}")
         direct.append(call(f"s{at}_{works['call']}", **works["arguments"]))
     names, texts = sorted(one["call"] for one in direct), [text for _, text in calls.values()]
     wrapped = [call("tools_call", name=one["call"], arguments=one["arguments"]) for one in direct]
@@ -222,52 +210,46 @@ def all_at_once(gate: Gate, work: pathlib.Path, calls: dict[str, tuple[dict, str
     return rows
 
 
-def run(work):
+def run(work, stack):
     web = prepare(work)
     # Where server-memory keeps what it knows; by default beside its own code.
     memory = work / "memory"
     memory.mkdir()
     known = {"type": "entity", "name": "Ada", "entityType": "person", "observations": ["counts"]}
     (memory / "graph.jsonl").write_text(json.dumps(known) + "\n")
-    gate = Gate(TOLLBOOK, work, MEMORY=str(memory / "graph.jsonl"), SHELL_COMMANDS="cat")
-    rows, calls, running = [], {}, []
+    env = {"TOLLBOOK_STDIO_MODE": "confined", "MEMORY": str(memory / "graph.jsonl"), "SHELL_COMMANDS": "cat"}
+    node = Node(TOLLBOOK, work / "node", env=env).serve(stack)
+    rows, calls = [], {}
     for name, (command, works, expected, fails, denied) in servers(work, web).items():
         title, name = name, name.split(",")[0] + ("-sse" if isinstance(command, Sse) else "")
         if isinstance(command, Sse):
-            gate.run("server", "add", name, "--url", command.start(), "--transport", "sse")
+            node.run("server", "add", name, "--url", command.start(stack, work), "--transport", "sse")
         else:
-            gate.run("server", "add", name, "--stdio", "--env", "MEMORY_FILE_PATH: env:MEMORY",
+            node.run("server", "add", name, "--stdio", "--env", "MEMORY_FILE_PATH: env:MEMORY",
                      "--env", "ALLOW_COMMANDS: env:SHELL_COMMANDS", "--write", str(memory),
-                     last=command)
-        gate.policy(name, policy(works, denied))
+                     "--", *command)
+        node.apply_policy(name, policy(works, denied))
         row = [title]
         for at, kind in enumerate(CLIENTS.values()):
-            grant = gate.grant(f"{name}-{at}", name, name)
-            secret = work / f"{name}-{at}.token"
-            secret.touch(0o600)
-            secret.write_text(grant["token"])
+            grant = node.create_grant(f"{name}-{at}", name, name)
+            secret = secret_file(work / f"{name}-{at}.token", grant["token"])
             seen = client(kind, grant["endpoint"], grant["token"], secret,
                           [{"list": True}, works, fails, denied])
             row.append(cell(seen, works, expected))
             print(f"{title}, {' '.join(kind)}: {row[-1]}", flush=True)
         rows.append(row)
         calls[name] = (works, expected)
-        running += [command.process] if isinstance(command, Sse) else []
-    rows += all_at_once(gate, work, calls)
-    for process in running:
-        process.kill()
-    gate.stop()
+    rows += all_at_once(node, work, calls)
+    node.stop()
+    node.verify()
     if any(cell != "yes" for row in rows for cell in row[1:]):
-        sys.exit("".join(gate.log[-40:]))
+        sys.exit("\n".join(node.output().splitlines()[-40:]))
     return rows
 
 
 def main():
-    work = pathlib.Path(tempfile.mkdtemp(prefix="tollbook-matrix-"))
-    try:
-        rows = run(work)
-    finally:
-        shutil.rmtree(work)
+    with tempfile.TemporaryDirectory(prefix="tollbook-matrix-") as work, contextlib.ExitStack() as stack:
+        rows = run(pathlib.Path(work), stack)
     lines = [" | ".join(["| Server", *CLIENTS, ""]).rstrip(), "|" + "---|" * (len(CLIENTS) + 1)]
     lines += ["| " + " | ".join(row) + " |" for row in rows]
     text = PAGE.read_text()

@@ -1,45 +1,22 @@
-"""Processes, a cluster of real nodes, and a small MCP server behind it."""
+"""A cluster of real nodes, and a small MCP server behind it."""
 
 import http.client
 import json
-import os
-import socket
-import subprocess
 import threading
-import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from ssl import SSLContext
-from typing import Any, TypeVar
 
-T = TypeVar("T")
+from tollbook_kit import Node, run, secret_file
+
 REPOSITORY = Path(__file__).resolve().parents[2]
 # Takes a request's path, headers and body, and returns a status and a body.
 Handler = Callable[[str, Message, bytes], tuple[int, bytes]]
 ASK = {"deny_if": [{"conditions": [{"path": "args", "op": "exists"}], "ask": "1h"}]}
 POLICY = {"version": "1", "default": "deny", "tools": {"echo": {}, "refund": ASK}}
-
-
-def run(*command: str | Path, code: int = 0) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.returncode == code, f"{command} exited with {done.returncode}: {done.stdout}{done.stderr}"
-    return done.stdout
-
-
-def wait_until(attempt: Callable[[], T | None], seconds: float = 60) -> T:
-    deadline = time.monotonic() + seconds
-    while not (result := attempt()):
-        assert time.monotonic() < deadline, f"still not true after {seconds} s"
-        time.sleep(0.1)
-    return result
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def certificate(name: str, days: int) -> tuple[Path, Path]:
@@ -49,23 +26,6 @@ def certificate(name: str, days: int) -> tuple[Path, Path]:
     extensions = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
     run(*request.split(), *extensions.split(), "-days", str(days), "-out", files[0], "-keyout", files[1])
     return files
-
-
-class Process:
-    """A program that can be killed and started again. Its output is in NAME.out."""
-
-    def __init__(self, stack: ExitStack, name: str, *command: str | Path, env: Mapping[str, str] | None = None) -> None:
-        self.command, self.output, self.env = command, Path(f"{name}.out"), {**os.environ, **(env or {})}
-        self.start()
-        stack.callback(self.kill)
-
-    def start(self) -> None:
-        with self.output.open("a") as output:
-            self.child = subprocess.Popen(self.command, stdout=output, stderr=output, env=self.env)
-
-    def kill(self) -> None:
-        self.child.kill()
-        self.child.wait()
 
 
 def serve(stack: ExitStack, handler: Handler, port: int = 0, tls: SSLContext | None = None) -> str:
@@ -129,41 +89,28 @@ class Cluster:
     """Nodes with the server `shop` and a grant for it. `env` gives each node's settings."""
 
     def __init__(self, stack: ExitStack, size: int, server: str, env: Callable[[int], Mapping[str, str]]) -> None:
-        self.data, self.admin = ([free_port() for _ in range(size)] for _ in range(2))
-        self.dirs = [Path(f"n{number}/data").absolute() for number in range(size)]
-        self.nodes: list[Process] = []
-        peers = [f"127.0.0.1:{free_port()}" for _ in range(size)]
-        for number, folder in enumerate(self.dirs):
-            folder.parent.mkdir(exist_ok=True)
-            flags = ["--dir", str(folder), "--peer", peers[number]]
-            flags += ["--listen", f"127.0.0.1:{self.data[number]}", "--admin", f"127.0.0.1:{self.admin[number]}"]
-            if number == 0:
-                run("tollbook", "init", *flags)
-            else:
-                token = secret("join", self.run("cluster", "token"))
-                run("tollbook", "join", peers[0], f"--name=n{number}", f"--token-file={token}", *flags)
-            self.nodes.append(Process(stack, f"n{number}", "tollbook", "serve", "--dir", folder, env=env(number)))
-            wait_until(lambda: "ready data=" in self.nodes[-1].output.read_text())
-            if number:
-                self.run("cluster", "promote", f"n{number}")
+        self.nodes: list[Node] = []
+        for number in range(size):
+            Path(f"n{number}").mkdir(exist_ok=True)
+            first = self.nodes[0] if number else None
+            node = Node("tollbook", Path(f"n{number}/data"), first, env(number), Path(f"n{number}.out"))
+            self.nodes.append(node.serve(stack))
+            if first:
+                first.run("cluster", "promote", node.name)
+        # Commands go to the first node.
+        self.run, self.json = self.nodes[0].run, self.nodes[0].json
         self.run("server", "add", "shop", "--url", server)
-        Path("policy.json").write_text(json.dumps(POLICY))
-        self.run("policy", "apply", "shop", "policy.json")
-        self.token = self.json("grant", "create", "bot", "--server=shop", "--policy=shop", "--owner=ann")["token"]
-
-    def run(self, *words: str | Path, node: int = 0, code: int = 0) -> str:
-        return run("tollbook", *words, "--dir", self.dirs[node], code=code)
-
-    def json(self, *words: str | Path, node: int = 0) -> Any:
-        return json.loads(self.run(*words, "--output=json", node=node))
+        self.nodes[0].apply_policy("shop", POLICY)
+        self.token = self.nodes[0].create_grant("bot", "shop", "shop", "--owner=ann")["token"]
 
     def store(self, name: str, value: str) -> str:
         """Stores a credential, and returns the flag that names it."""
-        self.run("credential", "set", name, "--from", f"file:{secret(name, value)}")
+        file = secret_file(Path(f"{name}.secret"), value)
+        self.run("credential", "set", name, "--from", f"file:{file}")
         return f"--credential={name}"
 
     def connect(self, node: int = 0) -> http.client.HTTPConnection:
-        return http.client.HTTPConnection("127.0.0.1", self.data[node], timeout=20)
+        return http.client.HTTPConnection(self.nodes[node].data, timeout=20)
 
     def send(self, connection: http.client.HTTPConnection, method: str, params: object, token: str = "") -> str:
         headers = {"Authorization": f"Bearer {token or self.token}", "Content-Type": "application/json"}
@@ -175,11 +122,4 @@ class Cluster:
         return self.send(self.connect(), "tools/call", {"name": tool, "arguments": {"card": "ARGUMENT-CANARY"}})
 
     def is_exported(self, node: int = 0) -> bool:
-        return not any(each["backlog"] for each in self.json("destination", "list", node=node))
-
-
-def secret(name: str, value: str) -> Path:
-    path = Path(f"{name}.secret").absolute()
-    path.touch(0o600)
-    path.write_text(value)
-    return path
+        return not any(each["backlog"] for each in self.nodes[node].json("destination", "list"))

@@ -13,8 +13,9 @@ from urllib.request import urlopen
 
 import yaml
 
-from cluster import REPOSITORY, Cluster, Process, Upstream, certificate, free_port, run, secret, wait_until
+from cluster import REPOSITORY, Cluster, Upstream, certificate
 from test_rules import all_rules
+from tollbook_kit import Process, free_port, run, secret_file, wait_until
 
 DASHBOARD = REPOSITORY / "deploy/monitoring/dashboard.json"
 # Replaces each rule's own `for`. The expressions are not changed.
@@ -26,19 +27,19 @@ class Prometheus:
     def __init__(self, stack: ExitStack, cluster: Cluster) -> None:
         rules = [{**rule, "for": f"{PENDING_SECONDS}s"} for rule in all_rules()]
         Path("rules.yaml").write_text(yaml.safe_dump({"groups": [{"name": "tollbook", "rules": rules}]}))
-        token = secret("monitor", cluster.json("role", "add", "prometheus", "--role=monitor")["token"])
+        role = cluster.json("role", "add", "prometheus", "--role=monitor")
+        token = secret_file(Path("monitor.secret"), role["token"])
         job = {
             "job_name": "gateways",
             "authorization": {"credentials_file": str(token)},
-            "static_configs": [{"targets": [f"127.0.0.1:{port}" for port in cluster.admin]}],
+            "static_configs": [{"targets": [node.admin for node in cluster.nodes]}],
         }
         times = {"scrape_interval": "1s", "evaluation_interval": "1s"}
         config = {"global": times, "rule_files": ["rules.yaml"], "scrape_configs": [job]}
         Path("prometheus.yaml").write_text(yaml.safe_dump(config))
         self.address = f"127.0.0.1:{free_port()}"
         flags = ["--config.file=prometheus.yaml", "--storage.tsdb.path=tsdb", f"--web.listen-address={self.address}"]
-        server = Process(stack, "prometheus", "prometheus", *flags)
-        wait_until(lambda: "Server is ready" in server.output.read_text())
+        Process(Path("prometheus.out"), "prometheus", *flags).start(stack).wait_for_output("Server is ready")
         wait_until(lambda: len(self.query("up == 1")) == 3)
 
     def get(self, path: str) -> Any:
@@ -81,15 +82,13 @@ def check_dashboard(prometheus: Prometheus) -> str:
 
 def check_stopped_node(cluster: Cluster, prometheus: Prometheus) -> Iterator[str]:
     (leader,) = (int(each["metric"]["instance"].split(":")[1]) for each in prometheus.query("tollbook_leader == 1"))
-    stopped = 2 if leader == cluster.admin[1] else 1
-    before = [len(node.output.read_text().splitlines()) for node in cluster.nodes]
+    stopped = 2 if leader == cluster.nodes[1].admin_port else 1
+    before = [len(node.log.read_text().splitlines()) for node in cluster.nodes]
     cluster.nodes[stopped].kill()
     prometheus.expect("TollbookNodeDown")
     assert prometheus.query(f'tollbook_peer_up{{peer="n{stopped}"}} == 0')
     new = [
-        line
-        for node, at in zip(cluster.nodes, before, strict=True)
-        for line in node.output.read_text().splitlines()[at:]
+        line for node, at in zip(cluster.nodes, before, strict=True) for line in node.log.read_text().splitlines()[at:]
     ]
     assert any("a member is not responding" in line for line in new) and len(new) <= 10, new
     yield f"a stopped node fires TollbookNodeDown alone, and the other two log {len(new)} lines"
@@ -128,7 +127,7 @@ def alerts(stack: ExitStack) -> Iterator[str]:
 
     for days, expected in ((5, ["TollbookCertificateExpiring"]), (90, [])):
         certificate("node", days)
-        cluster.run("config", "reload", node=1)
+        cluster.nodes[1].run("config", "reload")
         prometheus.expect(*expected)
     yield "an expiring certificate fires TollbookCertificateExpiring alone"
 
@@ -149,6 +148,6 @@ def alerts(stack: ExitStack) -> Iterator[str]:
     prometheus.expect("TollbookServerFailing", "TollbookPayloadsNotCaptured")
     yield "arguments over the size limit fire TollbookPayloadsNotCaptured"
 
-    lines = [json.loads(line) for node in cluster.nodes for line in node.output.read_text().splitlines()]
+    lines = [json.loads(line) for node in cluster.nodes for line in node.log.read_text().splitlines()]
     assert all(line["fields"]["message"] and line["level"] and line["timestamp"] for line in lines)
     yield f"all {len(lines)} lines of the process logs are JSON"

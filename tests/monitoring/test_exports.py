@@ -19,7 +19,8 @@ from jsonschema import Draft202012Validator
 from ocsf_json_schema import OcsfJsonSchemaEmbedded, get_ocsf_schema
 from standardwebhooks import Webhook
 
-from cluster import Cluster, Process, Upstream, certificate, free_port, run, serve, wait_until
+from cluster import Cluster, Upstream, certificate, serve
+from tollbook_kit import Failure, Process, free_port, run, wait_until
 
 CALLS = int(os.environ.get("CALLS", "100000"))
 KILLS = int(os.environ.get("KILLS", "20"))
@@ -38,7 +39,7 @@ def start_rsyslog(stack: ExitStack, mode: str = "anon") -> tuple[Process, list[s
     (chain, key), port, file = certificate("rsyslog", 30), free_port(), Path("syslog.log").absolute()
     config = file.with_name("rsyslog.conf")
     config.write_text(RSYSLOG.format(chain=chain, key=key, port=port, file=file, mode=mode))
-    process = Process(stack, "rsyslog", "rsyslogd", "-n", "-f", config, "-i", "NONE")
+    process = Process(Path("rsyslog.out"), "rsyslogd", "-n", "-f", config, "-i", "NONE").start(stack)
     return process, ["--type=syslog", f"--url=tls://127.0.0.1:{port}", f"--receiver-ca-file={chain}"]
 
 
@@ -119,7 +120,7 @@ def client_certificate(stack: ExitStack) -> Iterator[str]:
     # rsyslog's own certificate is the only one that it trusts.
     cluster.store("client", Path("rsyslog.crt").read_text() + Path("rsyslog.key").read_text())
     wait_until(cluster.is_exported)
-    run("tollbook", "audit", "compare", cluster.dirs[0], "syslog.log", "--from=0")
+    run("tollbook", "audit", "compare", cluster.nodes[0].dir, "syslog.log", "--from=0")
     yield "with a trusted certificate, rsyslog gets every record"
 
 
@@ -145,7 +146,7 @@ class Load:
 
 def find_leader(cluster: Cluster) -> int | None:
     """The leader's node ID, which is one more than its number, once all nodes are ready."""
-    with suppress(AssertionError):
+    with suppress(Failure):
         status = cluster.json("cluster", "status")
         return int(status["leader"]) if cluster.json("status") else None
     return None
@@ -157,7 +158,8 @@ def failover(stack: ExitStack) -> Iterator[str]:
     cluster.run("destination", "add", "syslog", *flags, "--format=raw")
     (chain, key), port = certificate("collector", 30), free_port()
     script = Path(__file__).with_name("collector.py")
-    collector = Process(stack, "collector", sys.executable, "-B", script, str(port), chain, key, "hec", "splunk.log")
+    arguments = str(port), chain, key, "hec", "splunk.log"
+    collector = Process(Path("collector.out"), sys.executable, "-B", script, *arguments).start(stack)
     flags = [f"--url=https://127.0.0.1:{port}", f"--receiver-ca-file={chain}", cluster.store("hec", "hec")]
     cluster.run("destination", "add", "splunk", "--type=splunk", *flags, "--format=raw")
     load, victims = Load(stack, cluster), ["sender", "sender", "receivers"] * (KILLS // 2)
@@ -174,9 +176,9 @@ def failover(stack: ExitStack) -> Iterator[str]:
     wait_until(lambda: sum(load.successes) >= CALLS and find_leader(cluster), seconds=300)
     wait_until(cluster.is_exported, seconds=300)
     last = cluster.json("destination", "list")[0]["next_record"] - 1
-    run("tollbook", "audit", "verify", cluster.dirs[0])
+    cluster.nodes[0].verify()
     for copy in ("syslog.log", "splunk.log"):
-        words = ["audit", "compare", str(cluster.dirs[0]), copy, "--from=0", f"--to={last}", "--output=json"]
+        words = ["audit", "compare", str(cluster.nodes[0].dir), copy, "--from=0", f"--to={last}", "--output=json"]
         report = json.loads(run("tollbook", *words))
         assert report["same"] == last + 1 > 2 * CALLS, report
         yield (

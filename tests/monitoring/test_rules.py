@@ -13,7 +13,8 @@ from urllib.request import Request, urlopen
 
 import yaml
 
-from cluster import REPOSITORY, Cluster, Upstream, certificate, run, serve, wait_until
+from cluster import REPOSITORY, Cluster, Upstream, certificate, serve
+from tollbook_kit import run, wait_until
 
 RULES = REPOSITORY / "deploy/monitoring/alerts.yaml"
 RUNBOOK = REPOSITORY / "docs/how-to/alerts.md"
@@ -96,8 +97,9 @@ def all_rules() -> list[dict[str, Any]]:
 
 
 def scrape(cluster: Cluster, node: int, accept: str = "application/openmetrics-text") -> str:
-    headers = {"Authorization": "Bearer " + (cluster.dirs[node] / "admin.token").read_text().strip(), "Accept": accept}
-    with urlopen(Request(f"http://127.0.0.1:{cluster.admin[node]}/metrics", headers=headers), timeout=20) as response:
+    token = (cluster.nodes[node].dir / "admin.token").read_text().strip()
+    headers = {"Authorization": f"Bearer {token}", "Accept": accept}
+    with urlopen(Request(f"http://{cluster.nodes[node].admin}/metrics", headers=headers), timeout=20) as response:
         return str(response.read().decode())
 
 
@@ -106,12 +108,12 @@ def start_cluster(stack: ExitStack) -> Cluster:
     chain, key = certificate("node", 90)
     tls = {"TOLLBOOK_TLS_CERTIFICATE": str(chain), "TOLLBOOK_TLS_KEY": str(key)}
     cluster, url = Cluster(stack, 3, Upstream(stack).url, lambda _: tls), serve(stack, lambda *_: (200, b""))
-    witness = re.findall(r"^witness \S+ (\S+)", (cluster.dirs[0] / "trust.policy").read_text(), re.MULTILINE)[0]
+    witness = re.findall(r"^witness \S+ (\S+)", (cluster.nodes[0].dir / "trust.policy").read_text(), re.MULTILINE)[0]
     cluster.run("destination", "add", "d", "--type=http", "--url", url)
     cluster.run("destination", "add", "slack", "--type=slack", cluster.store("url", url))
     cluster.run("destination", "add", "witness", "--type=witness", "--url", url, "--key", witness)
     cluster.run("server", "set", "shop", "--header=X-Key: stored:missing")
-    cluster.run("cluster", "drain", node=1)
+    cluster.nodes[1].run("cluster", "drain")
     cluster.nodes[2].kill()
     cluster.nodes[2].env["TOLLBOOK_LIMITS_DISK_RESERVE"] = "9000TiB"
     cluster.nodes[2].start()

@@ -2,7 +2,6 @@
 
 import base64
 import json
-import socket
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -14,7 +13,8 @@ from google.protobuf import json_format
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
-from cluster import Cluster, Process, free_port, run, secret, serve, wait_until
+from cluster import Cluster, serve
+from tollbook_kit import Process, free_port, run, secret_file, wait_until
 
 PEER = Path(__file__).with_name("traced_peer.py")
 
@@ -56,21 +56,16 @@ def attributes(owner: Any) -> dict[str, Any]:
     return {each.key: getattr(each.value, each.value.WhichOneof("value")) for each in owner.attributes}
 
 
-def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
 def traces(stack: ExitStack) -> Iterator[str]:
     collector, port = Collector(), free_port()
     endpoint = serve(stack, collector.respond)
-    Process(stack, "server", sys.executable, PEER, "server", str(port), env={"OTEL_EXPORTER_OTLP_ENDPOINT": endpoint})
-    wait_until(lambda: is_listening(port))
-    header = f"Authorization: Bearer {{file:{secret('otlp', 'otlp')}}}"
+    env = {"OTEL_EXPORTER_OTLP_ENDPOINT": endpoint}
+    Process(Path("server.out"), sys.executable, PEER, "server", str(port), env=env).start(stack).wait_for_port(port)
+    header = f"Authorization: Bearer {{file:{secret_file(Path('otlp.secret'), 'otlp')}}}"
     settings = {"TOLLBOOK_TRACES_ENDPOINT": endpoint, "TOLLBOOK_TRACES_HEADERS": header}
     cluster = Cluster(stack, 1, f"http://127.0.0.1:{port}/mcp", lambda _: settings)
-    url = f"http://127.0.0.1:{cluster.data[0]}/mcp/shop/"
-    run("env", f"OTEL_EXPORTER_OTLP_ENDPOINT={endpoint}", sys.executable, PEER, "client", url, cluster.token)
+    url = f"http://{cluster.nodes[0].data}/mcp/shop/"
+    run(sys.executable, PEER, "client", url, cluster.token, env=env)
 
     turn = collector.find("client", Span.SPAN_KIND_INTERNAL, "agent turn")
     client, inbound, outbound, server = (
