@@ -114,10 +114,10 @@ def show(options: argparse.Namespace) -> None:
 
 
 def hold(options: argparse.Namespace) -> None:
-    program, workload = binary(options.tollbook), WORKLOADS[options.workload]
+    executable, workload = binary(options.tollbook), WORKLOADS[options.workload]
     with prepared(options.dir) as machine, ExitStack() as stack:
-        cluster = Cluster(stack, machine, workload, program)
-        measure(machine, cluster, workload, WARM_UP_SECONDS, program)
+        cluster = Cluster(stack, machine, workload, executable)
+        measure(machine, cluster, workload, WARM_UP_SECONDS, executable)
         pids = [str(process.child.pid) for process in cluster.processes]
         print(*pids, flush=True)
         progress(f"{workload.title} for {options.seconds:g} s; PID {pids[0]} receives the load")
@@ -126,7 +126,7 @@ def hold(options: argparse.Namespace) -> None:
                 command = options.attach.replace("{pid}", pids[0]).replace("{follower}", pids[-1])
                 profiler = attached.enter_context(subprocess.Popen(shlex.split(command)))
                 attached.callback(profiler.send_signal, signal.SIGINT)
-            figures = measure(machine, cluster, workload, options.seconds, program)
+            figures = measure(machine, cluster, workload, options.seconds, executable)
         for figure, name in FIGURE_NAMES.items():
             if figure in figures:
                 progress(f"  {name}: {figures[figure]:,.0f}")
@@ -134,9 +134,9 @@ def hold(options: argparse.Namespace) -> None:
 
 
 def slow_disk(options: argparse.Namespace) -> None:
-    program = binary(options.tollbook)
+    executable = binary(options.tollbook)
     with prepared(options.dir) as machine:
-        run_slow_disk(machine, program, options.seconds, options.stall)
+        run_slow_disk(machine, executable, options.seconds, options.stall)
 
 
 def parser() -> argparse.ArgumentParser:

@@ -15,7 +15,7 @@ from machine import BenchmarkError
 
 # Quotes inside strings are escaped, so these patterns match only real fields.
 RECORD = re.compile(rb'"k":"(intent|outcome)","call":"([^"]+)"')
-VERDICT = re.compile(rb'"verdict":"(\w+)"')
+DECISION = re.compile(rb'"verdict":"(\w+)"')
 RPC_ID = re.compile(rb'"rpc_id":"(\w+)"')
 STATUS = re.compile(rb'"status":"(\w+)"')
 # `node/gate/src/call.rs` hashes an ID with this prefix.
@@ -33,7 +33,7 @@ def records(log: Path) -> Iterator[tuple[bytes, bytes, bytes]]:
                 start = record.start() - len('{"v":2,')
                 end = start + int.from_bytes(data[start - 2 : start], "big")
                 is_intent = record[1] == b"intent"
-                state = (VERDICT if is_intent else STATUS).search(data, start, end)
+                state = (DECISION if is_intent else STATUS).search(data, start, end)
                 rpc_id = RPC_ID.search(data, start, end) if is_intent else None
                 if not state or (is_intent and not rpc_id):
                     raise BenchmarkError(f"cannot read the audit record {data[start:end]!r}")
@@ -56,12 +56,12 @@ def reconcile(log: Path, calls: Path, successes: int, denials: int) -> str:
     received = unrecorded = leaked = 0
     with calls.open("rb") as lines:
         for line in lines:
-            verdict, rpc_id = line.split()
+            decision, rpc_id = line.split()
             digest = hashlib.sha256(RPC_ID_PREFIX + rpc_id).hexdigest().encode()
             recorded[digest] -= 1
             received += 1
             unrecorded += recorded[digest] < 0
-            leaked += verdict == b"denied"
+            leaked += decision == b"denied"
 
     problems = {
         "calls reached the server without an intent and an outcome": unrecorded,

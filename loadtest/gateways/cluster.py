@@ -28,7 +28,7 @@ class Cluster(Gateway):
         stack: ExitStack,
         machine: Machine,
         workload: Workload,
-        program: Path,
+        executable: Path,
         environment: Callable[[int], Mapping[str, str]] = lambda _: {},
     ) -> None:
         self.home = machine.folder(stack)
@@ -44,7 +44,7 @@ class Cluster(Gateway):
             variables["TOLLBOOK_TLS_KEY"] = str(machine.key)
         for number, core in enumerate(machine.gateway_cores(workload.nodes)):
             first = self.nodes[0] if number else None
-            node = UnprofiledNode(program, self.home / f"node-{number + 1}", first)
+            node = UnprofiledNode(executable, self.home / f"node-{number + 1}", first)
             self.nodes.append(node)
             self.processes.append(Process(stack, node.command, [core], node.log, {**variables, **environment(number)}))
             self.processes[-1].wait_for_output(node.READY)

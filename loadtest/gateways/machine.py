@@ -36,7 +36,7 @@ def progress(message: str) -> None:
     print(message, file=sys.stderr, flush=True)
 
 
-def find_program(name: str) -> Path:
+def find_executable(name: str) -> Path:
     """Looks where `.ci/unpack` puts programs, and then on PATH."""
     folders = [CACHE / name / "usr/bin", CACHE / name / "usr/sbin", os.environ.get("PATH", "")]
     found = shutil.which(name, path=os.pathsep.join(map(str, folders)))

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from machine import CACHE, BenchmarkError, Machine, Process, find_program
+from machine import CACHE, BenchmarkError, Machine, Process, find_executable
 from tollbook_kit import free_port
 from workloads import (
     ARGUMENTS,
@@ -51,7 +51,7 @@ def start_nginx(stack: ExitStack, folder: Path, cores: Sequence[int], http: str,
             client_body_buffer_size 128k;
             {http}
         }}""")
-    command = [str(find_program("nginx")), "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]
+    command = [str(find_executable("nginx")), "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]
     return Process(stack, command, cores, folder / "nginx.log", KEEP_MEMORY)
 
 

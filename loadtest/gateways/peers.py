@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from client import Client
-from machine import BenchmarkError, Machine, Process, Unsupported, find_program
+from machine import BenchmarkError, Machine, Process, Unsupported, find_executable
 from nginx import Upstream, listen, start_nginx
 from tollbook_kit import free_port
 from workloads import AMOUNT_MAX, SESSION_REVISION, TOOL, Endpoint, Workload, compact
@@ -126,13 +126,13 @@ def envoy_configuration(machine: Machine, endpoint: Endpoint, upstream: Endpoint
 
 
 def envoy(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
-    program = find_program("envoy")
+    executable = find_executable("envoy")
     upstream = Upstream(stack, machine, workload)
     endpoint = Endpoint(free_port(), tls=workload.tls)
     file = machine.folder(stack) / "envoy.json"
     file.write_text(compact(envoy_configuration(machine, endpoint, upstream.endpoint)))
     options = ["--concurrency", "1", "--disable-hot-restart", "--log-level", "error"]
-    command = [str(program), *options, "--config-path", str(file)]
+    command = [str(executable), *options, "--config-path", str(file)]
     process = Process(stack, command, machine.gateway_cores(), file.with_suffix(".log"))
     process.wait_for_port(endpoint.port)
     client = Client(machine, endpoint)
@@ -160,7 +160,7 @@ def open_session(client: Client) -> str:
 
 def mcp_proxy(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
     """Checks the token and filters tools by name."""
-    program = find_program("mcp-proxy")
+    executable = find_executable("mcp-proxy")
     if workload.tls:
         raise Unsupported("no TLS listener")
     upstream = Upstream(stack, machine, workload)
@@ -176,7 +176,7 @@ def mcp_proxy(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway
         url = "{upstream.endpoint.url}"
         expose_tools = ["{TOOL}"]
     """)
-    command = [str(program), "--config", str(file)]
+    command = [str(executable), "--config", str(file)]
     process = Process(stack, command, machine.gateway_cores(), file.with_suffix(".log"))
     process.wait_for_port(endpoint.port)
     client = Client(machine, endpoint)

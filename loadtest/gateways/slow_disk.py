@@ -59,7 +59,7 @@ def is_rejection(response: Response) -> bool:
 @dataclass
 class Scenario:
     machine: Machine
-    program: Path
+    executable: Path
     table: list[list[str]] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
 
@@ -133,14 +133,14 @@ class Scenario:
         progress(f"  {cluster.term() - term} elections, which a stall may cause")
 
 
-def run_slow_disk(machine: Machine, program: Path, seconds: float, stall_seconds: float) -> None:
+def run_slow_disk(machine: Machine, executable: Path, seconds: float, stall_seconds: float) -> None:
     library = machine.scratch / "slow_sync.so"
     output_of(["cc", "-O", "-shared", "-fPIC", "-o", library, HERE / "slow_sync.c"])
-    scenario = Scenario(machine, program)
+    scenario = Scenario(machine, executable)
     try:
         for workload in (WORKLOADS["three-nodes"], Workload("one node")):
             with ExitStack() as stack:
-                cluster = Cluster(stack, machine, workload, program, scenario.environment)
+                cluster = Cluster(stack, machine, workload, executable, scenario.environment)
                 if workload.nodes > 1:
                     scenario.slow_syncs(cluster, workload, seconds)
                 scenario.stall(cluster, workload, stall_seconds)

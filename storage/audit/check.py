@@ -142,7 +142,7 @@ class Log(Tree):
     def __init__(self, origins, notes, first=0):
         super().__init__()
         self.origins, self.notes, self.first, self.exceptions = origins, notes, first, first > 0
-        self.gs, self.calls, self.in_force, self.continues = {}, {}, {}, first > 0
+        self.gs, self.calls, self.active, self.continues = {}, {}, {}, first > 0
         if first:
             self.frames = self.chain = self.previous = self.key = self.gone = ANY
             self.origin = min(origins) if notes else None
@@ -234,12 +234,12 @@ class Log(Tree):
         self.key = record.get("log_key") or self.key
         call, grant = record.get("call"), record.get("grant")
         if change := re.match("(grant|policy|server)_(revoke|remove)?", record.get("action", "")):
-            self.in_force[change[1], record["target"]] = [] if change[2] else [record["revision"]]
+            self.active[change[1], record["target"]] = [] if change[2] else [record["revision"]]
         policy = map(record.get("policy", {"name": "…"}).get, ("name", "revision", "digest"))
         under = ("grant", grant), ("server", record.get("server")), ("policy", *policy)
         for what, name, *said in under if kind in ("intent", "list") else ():
             said = said or [record.get(f"{what}_revision")]
-            now = self.in_force.get((what, name), said if self.continues else [])
+            now = self.active.get((what, name), said if self.continues else [])
             now += said[len(now) :] if now else []  # The first to be decided says the digest.
             ask(not_in_force=name.endswith("…") or (now and said in ([None], now)))
         if "gs" in record and "grant" in record:
@@ -295,8 +295,8 @@ def verify(folder, trust, known=None):
                 data = log.frame(data, max(len(data) - zeros, 0) if may_be_torn else None)
         ask(short=log.size >= signed)
         ask("diverged", short=log.size >= max(notes, default=0))
-        is_judged = log.counted and not log.in_doubt
-        ask(segment_name=log.vouched >= first or not is_judged or not log.has_tree)
+        is_checked = log.counted and not log.in_doubt
+        ask(segment_name=log.vouched >= first or not is_checked or not log.has_tree)
         ask(segment_name=log.declared >= first or log.has_tree)
         ask("unreadable", read=is_readable, unsupported=not log.unsupported)
         ask("incomplete", no_checkpoint=max(notes, default=0) > first, no_quorum=log.counted)

@@ -15,24 +15,24 @@ import {
   sees,
   submit,
 } from "./browser.mjs";
-import { Company } from "./fixture.mjs";
+import { Fixture } from "./fixture.mjs";
 
-const [browser, company] = await Promise.all([launch(), new Company().startEmpty(false)]);
-after(() => Promise.all([browser.close(), company.remove()]));
+const [browser, fixture] = await Promise.all([launch(), new Fixture().startEmpty(false)]);
+after(() => Promise.all([browser.close(), fixture.remove()]));
 afterEach(() => assert.deepEqual(faults.splice(0), []));
 
 /** @type {(token: string) => Promise<import("./browser.mjs").Page>} */
 async function signIn(token) {
-  const tab = await open(browser, company.urls.admin);
+  const tab = await open(browser, fixture.urls.admin);
   await tab.getByLabel("Your token").fill(token);
   await press(tab, "Sign in");
   await sees(tab, "Needs attention");
   return tab;
 }
 
-const page = await signIn(readFileSync(`${company.dir}/admin.token`, "utf8").trim());
+const page = await signIn(readFileSync(`${fixture.dir}/admin.token`, "utf8").trim());
 /** @type {(tool: string, values?: object) => Promise<string>} */
-const call = (tool, values = {}) => company.call(tool, values, "bot");
+const call = (tool, values = {}) => fixture.call(tool, values, "bot");
 
 /** @type {() => Promise<string>} */
 async function takeToken() {
@@ -44,18 +44,18 @@ async function takeToken() {
 }
 
 test("from an empty node to a denied call", async () => {
-  company.tools.push({
+  fixture.tools.push({
     name: "run_shell_command",
     description: "Runs a command.",
     inputSchema: { type: "object" },
   });
   await follow(page, "Add server");
   await page.getByLabel("Name", { exact: true }).fill("shop");
-  await page.getByLabel("URL").fill(`${company.urls.admin}/no-server`);
+  await page.getByLabel("URL").fill(`${fixture.urls.admin}/no-server`);
   await audit(page);
   await press(page, "Add and test connection");
   await sees(page, "it listed no tools");
-  await page.getByLabel("URL").fill(company.urls.shop);
+  await page.getByLabel("URL").fill(fixture.urls.shop);
   await page.getByLabel("Authorization header").fill("Bearer first");
   await press(page, "Add and test connection");
   await sees(page, "The server has 5 tools");
@@ -67,9 +67,9 @@ test("from an empty node to a denied call", async () => {
   await sees(page, "mcpServers");
   await audit(page);
   const [token, lines] = await page.locator("pre").allInnerTexts();
-  company.grants.bot = { token, endpoint: JSON.parse(lines).mcpServers.shop.url };
+  fixture.grants.bot = { token, endpoint: JSON.parse(lines).mcpServers.shop.url };
   assert.match(await call("list_charges"), /Done/);
-  assert.equal(company.authorization, "Bearer first");
+  assert.equal(fixture.authorization, "Bearer first");
   assert.match(await call("run_shell_command"), /POLICY DENIED/);
   await go(page, "audit-log");
   await sees(page, "run_shell_command");
@@ -87,7 +87,7 @@ test("a server whose calls fail is not green", async () => {
   await go(page, "overview");
   await sees(page, "Server shop is failing");
   await go(page, "servers?name=shop");
-  await submit(page, "Edit", { URL: company.urls.shop });
+  await submit(page, "Edit", { URL: fixture.urls.shop });
   await sees(page, "Server saved.");
   await press(page, "Test connection");
   await sees(page, "The server responded and has 5 tools");
@@ -98,7 +98,7 @@ test("a credential is replaced, and a refusal keeps what was typed", async () =>
   await submit(page, "Replace", { Value: "Bearer second" });
   await sees(page, "Credential stored");
   await call("list_charges");
-  assert.equal(company.authorization, "Bearer second");
+  assert.equal(fixture.authorization, "Bearer second");
   await submit(page, "Add credential", { Name: "not a name!", Value: "kept" });
   await page.locator("dialog .deny").waitFor();
   assert.equal(await page.getByLabel("Value").inputValue(), "kept");
@@ -157,7 +157,7 @@ test("a grant is extended and its token rotated", async () => {
   await submit(page, "Rotate token", { "The old token": "0s" });
   const token = await takeToken();
   assert.doesNotMatch(await call("create_refund", { amount: 7 }), /Done/);
-  company.grants.bot.token = token;
+  fixture.grants.bot.token = token;
   assert.match(await call("create_refund", { amount: 7, note: "for auditors" }), /Done/);
 });
 
@@ -209,12 +209,12 @@ test("settings are changed, and the last backup is shown", async () => {
   await sees(page, "365d");
   await submit(page, "Add destination", { Name: "siem", Type: "syslog", URL: "tls://127.0.0.1:1" });
   await sees(page, "Destination added");
-  const { settings, destinations } = JSON.parse(await company.command("export --output json"));
+  const { settings, destinations } = JSON.parse(await fixture.command("export --output json"));
   assert.deepEqual(
     [settings.capture.level, settings.retention, destinations.siem.type],
     ["all", "365d", "syslog"],
   );
-  await company.command(`backup create ${company.home}/backup`);
+  await fixture.command(`backup create ${fixture.home}/backup`);
   await go(page, "settings");
   await page.locator("dt:text-is('Last backup') + dd time").waitFor();
   await audit(page);
@@ -223,11 +223,11 @@ test("settings are changed, and the last backup is shown", async () => {
 });
 
 test("an object from configuration files warns before an edit", async () => {
-  const file = company.file(
+  const file = fixture.file(
     "files.json",
-    JSON.stringify({ servers: { listed: { url: company.urls.shop } } }),
+    JSON.stringify({ servers: { listed: { url: fixture.urls.shop } } }),
   );
-  await company.command(`apply ${file}`);
+  await fixture.command(`apply ${file}`);
   await go(page, "servers?name=listed");
   await press(page, "Remove");
   await page.locator("dialog[open]").getByText("Managed by configuration files").waitFor();

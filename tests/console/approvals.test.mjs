@@ -3,23 +3,23 @@
 import assert from "node:assert/strict";
 import { after, afterEach, test } from "node:test";
 import { audit, faults, go, launch, open, press, sees } from "./browser.mjs";
-import { Company, POLICY } from "./fixture.mjs";
+import { Fixture, POLICY } from "./fixture.mjs";
 
-const [browser, company] = await Promise.all([launch(), new Company().setUp()]);
-after(() => Promise.all([browser.close(), company.remove()]));
+const [browser, fixture] = await Promise.all([launch(), new Fixture().setUp()]);
+after(() => Promise.all([browser.close(), fixture.remove()]));
 afterEach(() => assert.deepEqual(faults.splice(0), []));
 
-await company.command("role add anna --role approver");
-const page = await open(browser, company.urls.admin);
-await page.getByLabel("Your token").fill(await company.command("role add ben --role approver"));
+await fixture.command("role add anna --role approver");
+const page = await open(browser, fixture.urls.admin);
+await page.getByLabel("Your token").fill(await fixture.command("role add ben --role approver"));
 await press(page, "Sign in");
 await sees(page, "Needs attention");
-await company.command("two-person everything");
+await fixture.command("two-person everything");
 
 /** Submits a change, and returns the text that its page shows without a click.
  * @type {(command: string) => Promise<string>} */
 async function review(command) {
-  const said = await company.command(command).catch((error) => error.stderr);
+  const said = await fixture.command(command).catch((error) => error.stderr);
   await go(page, `approvals?id=${/approval approve (\w+)/.exec(said)?.[1]}`);
   await sees(page, "What would change");
   return page.innerText("main");
@@ -32,14 +32,14 @@ test("a plan shows the policies that it adds or gives to a grant", async () => {
     policies: { wide: { document: { version: "1", tools: { pay } } } },
     grants: { bot: { server: "shop", policy: "refunds" } },
   };
-  const shown = await review(`apply ${company.file("files.json", JSON.stringify(files))}`);
+  const shown = await review(`apply ${fixture.file("files.json", JSON.stringify(files))}`);
   assert.ok(shown.includes(value), shown);
   assert.match(shown, /"op": "lte", "value": 100/);
   await audit(page);
 });
 
 test("a proposed policy is shown whole, and a setting with its old value", async () => {
-  const file = company.file("next.json", POLICY.replace("500", "900"));
+  const file = fixture.file("next.json", POLICY.replace("500", "900"));
   assert.match(await review(`policy apply refunds ${file}`), /from 500 to 900.*"ask": "4h"/s);
   assert.match(await review("two-person never"), /everything -> never/);
 });

@@ -9,10 +9,10 @@ import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
 
-/** @type {(program: string, ...words: string[]) => Promise<string>} */
-export const run = async (program, ...words) =>
+/** @type {(binary: string, ...words: string[]) => Promise<string>} */
+export const run = async (binary, ...words) =>
   (
-    await promisify(execFile)(`${process.env.PROGRAMS}/${program}`, words, { maxBuffer: 1 << 26 })
+    await promisify(execFile)(`${process.env.PROGRAMS}/${binary}`, words, { maxBuffer: 1 << 26 })
   ).stdout.trim();
 
 /** @type {(server: http.Server) => Promise<string>} */
@@ -40,7 +40,7 @@ export const POLICY = `{
   }
 }`;
 
-export class Company {
+export class Fixture {
   home = mkdtempSync(`${tmpdir()}/tollbook-console-`);
   dir = `${this.home}/node`;
   tools = ["create_refund", "list_charges", "close_account", "send_receipt"].map((name) => ({
@@ -52,7 +52,7 @@ export class Company {
   error = "";
   /** @type {string | undefined} */
   authorization;
-  urls = { shop: "", admin: "", people: "" };
+  urls = { shop: "", admin: "", sso: "" };
   /** @type {Record<string, {endpoint: string, token: string}>} */
   grants = {};
   /** @type {import("node:child_process").ChildProcessWithoutNullStreams | undefined} */
@@ -65,17 +65,17 @@ export class Company {
       http.createServer((request, response) => this.answer(request, response)),
     );
     const spare = [1, 2, 3].map(() => http.createServer());
-    const [data, admin, people] = await Promise.all(spare.map(listen));
+    const [data, admin, sso] = await Promise.all(spare.map(listen));
     for (const server of spare) server.close();
     this.urls = {
       shop: `http://${shop}/mcp`,
       admin: `http://${admin}`,
-      people: `http://${people}`,
+      sso: `http://${sso}`,
     };
     await this.command(
       `init --origin acme.example --listen ${data} --admin ${admin} --peer 127.0.0.1:0`,
     );
-    const settings = `\n[replay]\nretention = "7d"\n[sso]\nlisten = "${people}"\n`;
+    const settings = `\n[replay]\nretention = "7d"\n[sso]\nlisten = "${sso}"\n`;
     if (hasSso) appendFileSync(`${this.dir}/tollbook.toml`, settings);
     await this.start();
     return this;
@@ -180,7 +180,7 @@ export class Company {
     const client = {
       client_id: "gate",
       token_endpoint_auth_method: "none",
-      redirect_uris: [`${this.urls.people}/signed-in`],
+      redirect_uris: [`${this.urls.sso}/signed-in`],
     };
     server.on("request", new Provider(issuer, { clients: [client] }).callback());
     const provider = {

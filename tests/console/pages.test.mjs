@@ -15,15 +15,15 @@ import {
   sees,
   submit,
 } from "./browser.mjs";
-import { Company, POLICY, run } from "./fixture.mjs";
+import { Fixture, POLICY, run } from "./fixture.mjs";
 
-const [browser, company] = await Promise.all([launch(), new Company().setUp()]);
-after(() => Promise.all([browser.close(), company.remove()]));
+const [browser, fixture] = await Promise.all([launch(), new Fixture().setUp()]);
+after(() => Promise.all([browser.close(), fixture.remove()]));
 afterEach(() => assert.deepEqual(faults.splice(0), []));
 
 for (let at = 0; at < 120; at++) {
   const [tool, amount] = [at % 3 ? "create_refund" : "list_charges", (at * 37) % 150];
-  await company.call(
+  await fixture.call(
     at % 20 ? tool : "send_receipt",
     { charge: `ch_${at}`, amount },
     at % 7 ? "support-desk" : "billing-bot",
@@ -31,16 +31,16 @@ for (let at = 0; at < 120; at++) {
 }
 /** @type {(answer: string) => string} */
 const requestIn = (answer) => answer.split("Request ")[1].slice(0, 6);
-const request = requestIn(await company.call("close_account", { customer: "cu_17" }));
-company.tools[3].description = "Works on every customer's account.";
-await company.ask("support-desk", "tools/list", {});
+const request = requestIn(await fixture.call("close_account", { customer: "cu_17" }));
+fixture.tools[3].description = "Works on every customer's account.";
+await fixture.ask("support-desk", "tools/list", {});
 const tokens = {
-  ann: await company.command("role add ann --role administrator"),
-  bob: await company.command("role add bob --role approver"),
+  ann: await fixture.command("role add ann --role administrator"),
+  bob: await fixture.command("role add bob --role approver"),
 };
-/** @type {(person: "ann" | "bob") => Promise<string>} */
-const linkOf = (person) =>
-  company.command(`console --print --token-file ${company.file(person, tokens[person])}`);
+/** @type {(user: "ann" | "bob") => Promise<string>} */
+const linkOf = (user) =>
+  fixture.command(`console --print --token-file ${fixture.file(user, tokens[user])}`);
 const link = await linkOf("ann");
 const page = await open(browser, link);
 const draft = page.getByLabel("Policy text");
@@ -70,15 +70,15 @@ test("from a denial to its rule, a replay and verification", async () => {
   await sees(page, "This change widens access");
   await audit(page);
   await press(page, "Apply policy");
-  assert.equal(JSON.parse(await company.command("policy list --output json"))[0].revision, 1);
+  assert.equal(JSON.parse(await fixture.command("policy list --output json"))[0].revision, 1);
   await press(page, "Cancel");
   await submit(page, "Discard");
   await go(page, "audit-log?view=verify");
-  await page.getByLabel("Your trust file").setInputFiles(`${company.dir}/trust.policy`);
+  await page.getByLabel("Your trust file").setInputFiles(`${fixture.dir}/trust.policy`);
   await page
     .getByLabel("Saved checkpoint")
     .setInputFiles(
-      company.file("kept.note", readFileSync(`${company.dir}/log/checkpoint`, "utf8")),
+      fixture.file("kept.note", readFileSync(`${fixture.dir}/log/checkpoint`, "utf8")),
     );
   await press(page, "Verify audit log");
   await sees(page, /✓ (valid|exceptions)/);
@@ -136,8 +136,8 @@ test("by keyboard alone from a denial to a stricter rule", async (t) => {
   await page.goBack();
   await page.goBack();
   await sees(page, "Current revision");
-  assert.match(await company.call("create_refund", { amount: 51 }), /POLICY DENIED/);
-  assert.match(await company.call("create_refund", { amount: 50 }), /Done/);
+  assert.match(await fixture.call("create_refund", { amount: 51 }), /POLICY DENIED/);
+  assert.match(await fixture.call("create_refund", { amount: 50 }), /Done/);
 });
 
 test("a finding selects its place, and a draft outlasts the session", async () => {
@@ -158,14 +158,14 @@ test("a finding selects its place, and a draft outlasts the session", async () =
 test("markup from clients and servers makes no element", async () => {
   const MARKUP = `'"><x-canary></x-canary><img src=x>`;
   const canary = `${MARKUP}\u202e`;
-  await company.call(canary, { [canary]: canary, amount: canary }, "billing-bot", MARKUP);
-  await company.ask("billing-bot", canary, {});
-  const id = requestIn(await company.call("close_account", { [canary]: `${canary}\0` }));
-  company.error = MARKUP;
-  await company.call("list_charges", {});
-  company.error = "";
-  company.tools.push({ name: canary, description: canary, inputSchema: { type: canary } });
-  await company.ask("billing-bot", "tools/list", {});
+  await fixture.call(canary, { [canary]: canary, amount: canary }, "billing-bot", MARKUP);
+  await fixture.ask("billing-bot", canary, {});
+  const id = requestIn(await fixture.call("close_account", { [canary]: `${canary}\0` }));
+  fixture.error = MARKUP;
+  await fixture.call("list_charges", {});
+  fixture.error = "";
+  fixture.tools.push({ name: canary, description: canary, inputSchema: { type: canary } });
+  await fixture.ask("billing-bot", "tools/list", {});
   /** @type {(text?: string) => Promise<void>} */
   const isText = async (text = "<img src=x>⟨U+202E⟩") => {
     await sees(page, text);
@@ -205,18 +205,18 @@ test("tools, calls and changes are decided on the page, but none of one's own", 
   await go(page, "servers?name=shop");
   await submit(page, buttonAt(page, "send_receipt is changed", "Reject"));
   await sees(page, "send_receipt is rejected");
-  assert.match(await company.command("audit search --kind admin --output jsonl"), /tools_reject/);
+  assert.match(await fixture.command("audit search --kind admin --output jsonl"), /tools_reject/);
   await submit(page, buttonAt(page, "send_receipt is rejected", "Accept"));
   await sees(page, "1 quarantined");
   await page.locator("summary", { hasText: "list_charges" }).click();
   await sees(page, "Works on one customer's account.");
-  await go(page, `approvals?id=${requestIn(await company.call("close_account", { customer: 2 }))}`);
+  await go(page, `approvals?id=${requestIn(await fixture.call("close_account", { customer: 2 }))}`);
   await submit(page, "Reject", { Reason: "Not agreed with the customer" });
   await sees(page, "Request rejected");
-  await go(page, `approvals?id=${requestIn(await company.call("close_account", { customer: 1 }))}`);
+  await go(page, `approvals?id=${requestIn(await fixture.call("close_account", { customer: 1 }))}`);
   await submit(page, "Approve");
   await sees(page, "Request approved");
-  assert.match(await company.call("close_account", { customer: 1 }), /Done/);
+  assert.match(await fixture.call("close_account", { customer: 1 }), /Done/);
   await go(page, "settings");
   await submit(page, buttonAt(page, "Two-person approval", "Change"), { Mode: "loosens" });
   await sees(page, "Setting saved");
@@ -233,7 +233,7 @@ test("tools, calls and changes are decided on the page, but none of one's own", 
   await audit(second);
   await submit(second, "Approve");
   await sees(second, "Request approved");
-  assert.match(await company.call("create_refund", { amount: 100 }), /Done/);
+  assert.match(await fixture.call("create_refund", { amount: 100 }), /Done/);
 });
 
 test("a proof, the report and the verifier are saved as files", async () => {
@@ -248,11 +248,11 @@ test("a proof, the report and the verifier are saved as files", async () => {
       "check-proof",
       await saved("Download proof"),
       "--trust",
-      `${company.dir}/trust.policy`,
+      `${fixture.dir}/trust.policy`,
     ),
     /"k":/,
   );
-  await company.call("=1+1", {});
+  await fixture.call("=1+1", {});
   await go(page, "audit-log?decision=deny");
   await press(page, "Export");
   const csv = readFileSync(await saved("Download CSV"), "utf8");
@@ -267,7 +267,7 @@ test("a proof, the report and the verifier are saved as files", async () => {
 });
 
 test("a user collects a token and stores a key that no administrator sees", async () => {
-  await company.command(`server add desk --url ${company.urls.shop} --header X-Key:own:desk`);
+  await fixture.command(`server add desk --url ${fixture.urls.shop} --header X-Key:own:desk`);
   await go(page, "grants");
   await submit(page, "New grant", {
     "Grant name": "pat-laptop",
@@ -283,8 +283,8 @@ test("a user collects a token and stores a key that no administrator sees", asyn
   await own.getByLabel("Your key").fill("a-key");
   await press(own, "Store key");
   await sees(own, "Key stored");
-  company.grants.own = { token, endpoint: JSON.parse(lines).mcpServers.desk.url };
-  assert.match(await company.call("create_refund", { amount: 1 }, "own"), /Done/);
+  fixture.grants.own = { token, endpoint: JSON.parse(lines).mcpServers.desk.url };
+  assert.match(await fixture.call("create_refund", { amount: 1 }, "own"), /Done/);
   await own.reload();
   await sees(own, "1 of 500 refunds used today");
   await audit(own, "my-access");
@@ -293,8 +293,8 @@ test("a user collects a token and stores a key that no administrator sees", asyn
 });
 
 test("users sign in with SSO, and get their own role and grants", async () => {
-  await company.addProvider();
-  const [atConsole, atAccess] = [`${company.urls.admin}/#/nodes`, `${company.urls.people}/me`];
+  await fixture.addProvider();
+  const [atConsole, atAccess] = [`${fixture.urls.admin}/#/nodes`, `${fixture.urls.sso}/me`];
   for (const [name, address, shown] of [
     ["bob", atConsole, "Free disk"],
     ["pat", atConsole, "pat has no role"],
@@ -320,10 +320,10 @@ test("a broken stream says so, and continues where it stopped", async () => {
   await go(page, "audit-log?view=live");
   const rows = page.locator("tbody tr");
   await rows.nth(9).waitFor();
-  await company.stop();
+  await fixture.stop();
   await sees(page, "Connection lost");
-  await company.start();
-  await company.call("called_meanwhile", {});
+  await fixture.start();
+  await fixture.call("called_meanwhile", {});
   await page.getByLabel("Your token").fill(tokens.ann);
   await press(page, "Sign in");
   await sees(page, "called_meanwhile");
@@ -331,7 +331,7 @@ test("a broken stream says so, and continues where it stopped", async () => {
 });
 
 test("under two-person approval of everything, a new grant waits and shows its plan", async () => {
-  await company.command("two-person everything");
+  await fixture.command("two-person everything");
   await go(page, "grants");
   await submit(page, "New grant", {
     "Grant name": "waiting-bot",
@@ -347,12 +347,12 @@ test("under two-person approval of everything, a new grant waits and shows its p
 test("a new server's credential that waits for approval is requested only once", async () => {
   await go(page, "add-server");
   await page.getByLabel("Name", { exact: true }).fill("later");
-  await page.getByLabel("URL").fill(company.urls.shop);
+  await page.getByLabel("URL").fill(fixture.urls.shop);
   await page.getByLabel("Authorization header").fill("Bearer key");
   await press(page, "Add and test connection");
   await sees(page, "the server is not saved yet");
   await press(page, "Add and test connection");
   await page.getByText("the server is not saved yet").waitFor({ state: "detached" });
   await page.getByLabel("Waiting for the node").waitFor({ state: "detached" });
-  assert.equal((await company.command("approval list")).match(/later-authorization/g)?.length, 1);
+  assert.equal((await fixture.command("approval list")).match(/later-authorization/g)?.length, 1);
 });

@@ -5,18 +5,18 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { go, launch, open, press, sees } from "./browser.mjs";
-import { Company, run } from "./fixture.mjs";
+import { Fixture, run } from "./fixture.mjs";
 
 const RECORDS = Number(process.env.RECORDS ?? 100_000);
 const [GRANTS, SERVERS] = [10_000, 200];
-const [browser, company] = await Promise.all([launch(), new Company().setUp()]);
-after(() => Promise.all([browser.close(), company.remove()]));
+const [browser, fixture] = await Promise.all([launch(), new Fixture().setUp()]);
+after(() => Promise.all([browser.close(), fixture.remove()]));
 
 test("verify.html checks a million records from a disk", async (t) => {
-  await run("audit_log", "--make", `${company.home}/copy`, "1000000");
+  await run("audit_log", "--make", `${fixture.home}/copy`, "1000000");
   const page = await open(browser, `file://${process.cwd()}/verify.html`);
   await page.context().setOffline(true);
-  await page.getByLabel("Audit log folder").setInputFiles(`${company.home}/copy`);
+  await page.getByLabel("Audit log folder").setInputFiles(`${fixture.home}/copy`);
   const begun = Date.now();
   await press(page, "Verify audit log");
   assert.match(await page.innerText("main strong", { timeout: 240_000 }), /✓ valid/);
@@ -39,40 +39,40 @@ async function addServersAndGrants() {
   /** @type {(count: number, one: (at: number) => [string, object]) => object} */
   const many = (count, one) =>
     Object.fromEntries(Array.from({ length: count }, (_, at) => one(at)));
-  const servers = many(SERVERS, (at) => [`server-${at}`, { url: company.urls.shop }]);
+  const servers = many(SERVERS, (at) => [`server-${at}`, { url: fixture.urls.shop }]);
   // One apply has a limit on its changes.
   for (const half of [0, 1]) {
     const grants = many(GRANTS / 2, (at) => [
       `grant-${half}-${at}`,
       { server: `server-${at % SERVERS}`, policy: "refunds", owner: `user-${at}` },
     ]);
-    const file = company.file("many.json", JSON.stringify({ servers, grants }));
-    await company.command(`apply ${file}`);
+    const file = fixture.file("many.json", JSON.stringify({ servers, grants }));
+    await fixture.command(`apply ${file}`);
   }
 }
 
 test(`pages with ${RECORDS} records, ${GRANTS} grants and ${SERVERS} servers`, async (t) => {
-  await company.stop();
+  await fixture.stop();
   await run(
     "loadtest",
     "fill",
     "--dir",
-    company.dir,
+    fixture.dir,
     "--grant=billing-bot",
     `--records=${RECORDS}`,
   );
   const begun = Date.now();
-  await company.start();
+  await fixture.start();
   const headers = {
-    Authorization: `Bearer ${readFileSync(`${company.dir}/admin.token`, "utf8").trim()}`,
+    Authorization: `Bearer ${readFileSync(`${fixture.dir}/admin.token`, "utf8").trim()}`,
   };
   while (
-    (await (await fetch(`${company.urls.admin}/api/v1/counts`, { headers })).json()).behind > 0
+    (await (await fetch(`${fixture.urls.admin}/api/v1/counts`, { headers })).json()).behind > 0
   )
     await sleep(200);
   t.diagnostic(`counted from nothing in ${(Date.now() - begun) / 1000} s`);
   await addServersAndGrants();
-  const page = await open(browser, await company.command("console --print"));
+  const page = await open(browser, await fixture.command("console --print"));
   await sees(page, "were denied by");
   /** @type {PerformanceResourceTiming[]} */
   const entries = JSON.parse(await page.evaluate("JSON.stringify(performance.getEntries())"));

@@ -68,7 +68,7 @@ class Node(tollbook_kit.Node):
         self.home, self.tracer = home, None
         self.answers, self.refusals = {}, collections.Counter()
         self.policies = {}  # revisions that were acknowledged
-        self.book, self.allowed, self.denied = [], {}, set()
+        self.audit_log, self.allowed, self.denied = [], {}, set()
         self.outcomes, self.recorded = collections.defaultdict(list), {}
         Upstream.seen.clear()
         Upstream.arguments.clear()
@@ -208,9 +208,9 @@ class Node(tollbook_kit.Node):
         if code := self.stop():
             return [f"it does not stop in good order: exit {code}"]
         command = [self.binary.with_name("tollbook-verify"), self.dir, "--known", known]
-        verdict = subprocess.run(command, capture_output=True, text=True)
-        broken = [f"tollbook-verify: {verdict.stdout}"] if verdict.returncode else []
-        return broken + self.read() + list(self.judge())
+        verified = subprocess.run(command, capture_output=True, text=True)
+        broken = [f"tollbook-verify: {verified.stdout}"] if verified.returncode else []
+        return broken + self.read() + list(self.violations())
 
     def read_payloads(self):
         """What an auditor is shown of each call's arguments, by the call's ID."""
@@ -228,12 +228,12 @@ class Node(tollbook_kit.Node):
 
     def read(self):
         """Takes in what the book has more than when it was last read."""
-        book = list(records(self.dir / "log"))
-        before, self.book = self.book, book
-        if book[:len(before)] != before:
+        audit_log = list(records(self.dir / "log"))
+        before, self.audit_log = self.audit_log, audit_log
+        if audit_log[:len(before)] != before:
             return [f"the book lost or changed some of {len(before)} records"]
         broken = []
-        for record in map(json.loads, book[len(before):]):
+        for record in map(json.loads, audit_log[len(before):]):
             if record["k"] == "intent":
                 number = int(record["traceparent"].split("-")[1], 16)
                 if number in self.allowed or number in self.denied:
@@ -248,9 +248,9 @@ class Node(tollbook_kit.Node):
                 self.recorded[record["name"]] = record["revision"]
         return broken
 
-    def judge(self):
+    def violations(self):
         """A line for each promise that is broken."""
-        yield from self.tools.judge([json.loads(record) for record in self.book])
+        yield from self.tools.violations([json.loads(record) for record in self.audit_log])
         for number, times in collections.Counter(Upstream.seen).items():
             if number not in self.allowed:
                 yield f"call {number} reached the server without an intent"

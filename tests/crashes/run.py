@@ -58,7 +58,7 @@ class Sweep:
         if self.node:
             shutil.rmtree(self.node.home)
         home = pathlib.Path(tempfile.mkdtemp(dir=self.home))
-        self.node = Node(self.options.programs, home)
+        self.node = Node(self.options.binaries, home)
         self.node.becomes_ready()
         end = self.node.callers(pause=0)
         self.node.served(CALLS_TO_PURGE)
@@ -291,7 +291,7 @@ class Sweep:
             mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK},mode=0700", "tmpfs", disk]
             subprocess.run(mount, check=True)
             self.node = node = Node(
-                self.options.programs, home, TOLLBOOK_LIMITS_DISK_RESERVE=str(reserve))
+                self.options.binaries, home, TOLLBOOK_LIMITS_DISK_RESERVE=str(reserve))
             try:
                 node.becomes_ready()
                 end = node.callers(pause=0)
@@ -316,13 +316,13 @@ class Sweep:
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     target = os.environ.get("CARGO_TARGET_DIR", os.path.expanduser("~/.cache/tollbook/target"))
-    parser.add_argument("programs", nargs="?", type=pathlib.Path, default=f"{target}/release")
+    parser.add_argument("binaries", nargs="?", type=pathlib.Path, default=f"{target}/release")
     parser.add_argument("--kills", type=int, default=50, help="or errors")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     parser.add_argument("--eio", action="store_true", help="writes and syncs fail instead")
     parser.add_argument("--full", action="store_true", help="the disk is full instead")
     options = parser.parse_args()
-    options.programs = options.programs.absolute()
+    options.binaries = options.binaries.absolute()
     print(f"seed {options.seed}", flush=True)
     home = pathlib.Path(tempfile.mkdtemp(prefix="tollbook-crashes-"))
     sweep = Sweep(options, home)

@@ -39,17 +39,17 @@ class Tools:
         self.listed = json.loads(self.run("server", "tools", "witness", "--output=json"))
         self.requests = json.loads(self.run("approval", "list", "--output=json"))
 
-    def judge(self, book: list[dict[str, Any]]) -> Iterator[str]:
+    def violations(self, records: list[dict[str, Any]]) -> Iterator[str]:
         """A line for each way in which state and book differ."""
-        allowed = [record for record in book if record.get("verdict") == "allow"]
-        given = collections.Counter(one["request"] for one in book if one["k"] == "approval")
+        allowed = [record for record in records if record.get("verdict") == "allow"]
+        given = collections.Counter(one["request"] for one in records if one["k"] == "approval")
         used = [one.get("request") for one in allowed if one["tool"] == "asks"]
         unused = [one["id"] for one in self.requests if one["status"] == "approved"]
         if not used or given != collections.Counter(used + unused):
             yield f"approvals given: {sorted(given)}; used: {used}; unused: {unused}"
-        unsent = sum(record.get("status") == "not_sent" for record in book)
+        unsent = sum(record.get("status") == "not_sent" for record in records)
         # A labelled call counts one byte when it is admitted, and its result's size when it ends.
-        results = sum(size for record in book for _, size in record.get("seen", []))
+        results = sum(size for record in records for _, size in record.get("seen", []))
         least, seen = len(allowed) - len(used) - unsent + results, self.owner["seen"]["public"]
         if not least <= seen <= least + unsent:
             yield f"the label counter is {seen}, but the records add up to {least}"

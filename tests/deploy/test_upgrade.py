@@ -16,10 +16,10 @@ NAMESPACE = "/api/v1/namespaces/mcp"
 STATEFUL_SET = "/apis/apps/v1/namespaces/mcp/statefulsets/tollbook"
 
 
-def start(program: str, options: str) -> None:
+def start(executable: str, options: str) -> None:
     """The process ends with the suite's process namespace."""
-    with Path(f"{program}.log").open("w") as log:
-        subprocess.Popen([program, *options.split()], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    with Path(f"{executable}.log").open("w") as log:
+        subprocess.Popen([executable, *options.split()], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
 class ControlPlane:

@@ -150,7 +150,7 @@ def edit(chance, files, others):
     return kind
 
 
-def verdicts(node, known):
+def both_results(node, known):
     """Verdict and failed check, of both."""
     options = ["--known", str(known)] if known else []
     said = subprocess.run([VERIFY, str(node), "--json", *options], capture_output=True).stdout
@@ -179,7 +179,7 @@ def compare(logs, work):
         known = work / "known.note" if chance.random() < 0.2 else None
         if known:
             known.write_bytes(chance.choice(notes))
-        first, second = verdicts(node, known)
+        first, second = both_results(node, known)
         if first != second:
             print(f"edit {seed} ({kind}) of {folder.name}: {first}, and the second says {second}")
             agreed = False
@@ -232,7 +232,7 @@ def compare_as_they_are(folders):
     """False if the two differ on any of these logs."""
     differing = 0
     for folder in folders:
-        first, second = verdicts(folder, next(folder.glob("kept"), None))
+        first, second = both_results(folder, next(folder.glob("kept"), None))
         if first != second:
             print(f"{folder.name}: {first}, and the second says {second}")
             differing += 1

@@ -117,11 +117,11 @@ def policy(works, denied):
 
 
 def client(kind, endpoint, token, file, steps):
-    program, era = kind
+    language, era = kind
     known = {"ts": [NODE, str(PEERS / "client.mjs")], "py": [PYTHON, str(HERE / "client.py")]}
     secret = str(file) if era == "stdio" else token
     done = subprocess.run(
-        [*known[program], endpoint, secret, json.dumps(steps), era],
+        [*known[language], endpoint, secret, json.dumps(steps), era],
         capture_output=True, text=True, timeout=120, env={**os.environ, "TOLLBOOK": TOLLBOOK},
     )
     try:

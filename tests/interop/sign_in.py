@@ -25,7 +25,7 @@ CLIENT = [NODE, str(PEERS / "signing_client.mjs")]
 TEXT = "This is a simple text response for testing."
 STACK = contextlib.ExitStack()
 PROVIDER, NOTES, SHOP, BALANCER, SUITE_PORT, *NODES = (free_port() for _ in range(8))
-GATE = f"https://127.0.0.1:{BALANCER}"
+GATEWAY = f"https://127.0.0.1:{BALANCER}"
 CALLBACK = f"http://127.0.0.1:{NOTES}/callback"
 LOOPBACK = "127.0.0.0/8"
 OAUTH_FLAGS = f"--auth-network {LOOPBACK}"
@@ -76,7 +76,7 @@ def start_nodes() -> list[Node]:
     nodes: list[Node] = []
     for name, port in zip("abc", NODES, strict=True):
         node = Node(TOLLBOOK, Path(name), nodes[0] if nodes else None)
-        node.configure(f'[sso]\nlisten = "127.0.0.1:{port}"\nurl = "{GATE}"\naccount_check = "1s"\ndpop = true')
+        node.configure(f'[sso]\nlisten = "127.0.0.1:{port}"\nurl = "{GATEWAY}"\naccount_check = "1s"\ndpop = true')
         nodes.append(node.serve(STACK))
     os.environ["TOLLBOOK_DIR"] = "a"
     Path("all.json").write_text('{"version": "1", "default": "allow"}')
@@ -99,12 +99,12 @@ def clients_sign_in(url: str, prefixes: list[str]) -> int:
     for name, command in clients.items():
         said = run(*command)
         assert set(said.splitlines()) == {f"{it}test_simple_text: {TEXT}" for it in prefixes}, said
-        print(f"{name} signed in and called at {url.removeprefix(GATE)}", flush=True)
+        print(f"{name} signed in and called at {url.removeprefix(GATEWAY)}", flush=True)
     return len(clients)
 
 
 def clients_sign_in_for_one_server() -> None:
-    clients = clients_sign_in(f"{GATE}/mcp/shop", [""])
+    clients = clients_sign_in(f"{GATEWAY}/mcp/shop", [""])
     assert len(json.loads(shell("tollbook sso list --output json"))) == clients
     assert len(json.loads(shell("tollbook grant list --output json"))) == 1
     intents = shell("tollbook audit search --kind intent --output jsonl")
@@ -117,14 +117,14 @@ def clients_sign_in_for_all_servers() -> None:
     rules["grants"] += [{**rule, "server": "depot"} for rule in rules["grants"]]
     Path("sso.json").write_text(json.dumps(rules))
     shell(f"tollbook server add depot --url http://127.0.0.1:{SHOP}/mcp; tollbook sso apply sso.json")
-    clients_sign_in(f"{GATE}/mcp", ["depot_", "shop_"])
+    clients_sign_in(f"{GATEWAY}/mcp", ["depot_", "shop_"])
 
 
 def the_official_suite_passes() -> None:
     wish = json.dumps({"redirect_uris": ["http://127.0.0.1/callback"]}).encode()
-    with urllib.request.urlopen(f"{GATE}/register", wish) as answer:
+    with urllib.request.urlopen(f"{GATEWAY}/register", wish) as answer:
         client = json.load(answer)["client_id"]
-    flags = f"--url={GATE} --client-id={client} --resource={GATE}/mcp/shop --port={SUITE_PORT}"
+    flags = f"--url={GATEWAY} --client-id={client} --resource={GATEWAY}/mcp/shop --port={SUITE_PORT}"
     suite = Process(Path("suite.log"), *SUITE, "authorization", *flags.split()).start(STACK)
     run("./browser", suite.wait_for_output(r"https://\S+/authorize\?\S+"))
     assert suite.wait(60) == 0, suite.output()
@@ -162,7 +162,7 @@ def apply_sso_rules() -> None:
     rules["provider"].update(networks=[LOOPBACK])
     Path("sso.json").write_text(json.dumps(rules))
     assert "refunds" in shell(example("sso.md", "sso test"))
-    assert f"{GATE}/mcp/shop" in shell(example("sso.md", "sso apply"))
+    assert f"{GATEWAY}/mcp/shop" in shell(example("sso.md", "sso apply"))
 
 
 def as_user(command: str, expected: int = 0) -> str:

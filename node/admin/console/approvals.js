@@ -109,7 +109,7 @@ function plan({ plan: items = [], differences = [], text, change }) {
 }
 
 /** @type {(asked: Api["AskedCallInFull"], me: Viewer) => Child} */
-function decision({ id, change, owner, is_action, approvers, people }, me) {
+function decision({ id, change, owner, is_action, approvers, people: needed }, me) {
   if (!me.is_person && (change || !me.is_dev))
     return notice(
       "neutral",
@@ -120,7 +120,7 @@ function decision({ id, change, owner, is_action, approvers, people }, me) {
   const last = change ? approves : "Approve call once";
   // An approved call may have passed already, and then its request is gone.
   const approve = dialogButton("Approve", "primary", () => ({
-    label: approvers.length + 1 < people ? `Approve as one of ${people}` : last,
+    label: approvers.length + 1 < needed ? `Approve as one of ${needed}` : last,
     fields: field("Comment (optional)", { name: "reason" }),
     words: (values) => ["approval", "approve", id, ...flags(values)],
     run: (body) =>

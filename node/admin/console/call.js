@@ -18,7 +18,7 @@ import {
 } from "./dom.js";
 import { jsonBlock, labelled } from "./json.js";
 import { later, title } from "./layout.js";
-import { toneOf, verdict } from "./outcomes.js";
+import { outcomeBadge, toneOf } from "./outcomes.js";
 import { fetchRecord } from "./record.js";
 
 /** Why a payload is not shown.
@@ -49,7 +49,7 @@ export async function page({ query, me, signal }) {
     title(
       [foreign(call.tool ?? call.method), ` on ${server}`],
       ["Call ", call.call],
-      verdict(call.outcome ?? call.decision),
+      outcomeBadge(call.outcome ?? call.decision),
     ),
     box(
       "columns",
@@ -128,8 +128,8 @@ function story(call) {
   const { policy, outcome } = call;
   /** @type {(head: Child, ...text: Child[]) => Child} */
   const step = (head, ...text) => el("li", {}, box("", head), box("faint", text));
-  const decisions = (call.approvals ?? []).map(({ person, decision, reason, t }) =>
-    step([foreign(person), `: ${decision}`], time(t), reason && [". ", foreign(reason)]),
+  const decisions = (call.approvals ?? []).map(({ person: approver, decision, reason, t }) =>
+    step([foreign(approver), `: ${decision}`], time(t), reason && [". ", foreign(reason)]),
   );
   const isDenied = call.decision === "deny";
   return [
@@ -145,7 +145,7 @@ function story(call) {
     ),
     step(
       [
-        verdict(call.decision),
+        outcomeBadge(call.decision),
         policy && [
           " under policy ",
           link(policy.name, "policies", { name: policy.name }),
@@ -165,7 +165,10 @@ function story(call) {
       ),
     outcome &&
       step(
-        [verdict(outcome), call.duration_us !== null && [" after ", duration(call.duration_us)]],
+        [
+          outcomeBadge(outcome),
+          call.duration_us !== null && [" after ", duration(call.duration_us)],
+        ],
         call.cause && [foreign(call.cause), ". "],
         !!call.bytes && `The response had ${counted(call.bytes, "byte")}. `,
         call.inspected && `It was ${call.inspected} by the policy. `,

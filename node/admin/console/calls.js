@@ -3,7 +3,7 @@
 import { linesOf, request } from "./api.js";
 import { duration, foreign, link, time } from "./dom.js";
 import { parseExactly } from "./json.js";
-import { verdict } from "./outcomes.js";
+import { outcomeBadge } from "./outcomes.js";
 import { dataTable } from "./table.js";
 
 /** The matching calls, newest first. It fails if the answer ends early.
@@ -34,8 +34,8 @@ export const callTable = (calls, none) =>
       ["User", ({ user, grant }) => user ?? grant],
       ["Server", ({ server }) => server],
       ["Tool", ({ tool, method }) => tool ?? method, ({ tool, method }) => foreign(tool ?? method)],
-      ["Decision", ({ decision }) => decision, ({ decision }) => verdict(decision)],
-      ["Outcome", ({ outcome }) => outcome, ({ outcome }) => outcome && verdict(outcome)],
+      ["Decision", ({ decision }) => decision, ({ decision }) => outcomeBadge(decision)],
+      ["Outcome", ({ outcome }) => outcome, ({ outcome }) => outcome && outcomeBadge(outcome)],
       [
         "Duration",
         ({ duration_us }) => duration_us ?? -1,

@@ -3,7 +3,7 @@
 import { box, button, counted, el, facts, field, fill, line, number, problem } from "./dom.js";
 
 /** @type {Record<string, [string, string]>} */
-const VERDICTS = {
+const RESULTS = {
   valid: ["allow", "✓ valid: nothing was changed since it was signed."],
   exceptions: ["allow", "✓ exceptions: the signed records are valid, with the warnings below."],
   tampered: [
@@ -51,7 +51,7 @@ function filesOnDisk(chosen) {
 
 /** @type {(report: CheckReport, job: CheckJob, isOwnTrust: boolean) => Child} */
 function shownReport({ verdict, finding, summary }, { trust, known }, isOwnTrust) {
-  const [kind, sentence] = VERDICTS[verdict];
+  const [kind, sentence] = RESULTS[verdict];
   const { members = 0, records = 0 } = summary?.passed ?? {};
   return [
     el("strong", { className: kind }, sentence),
@@ -137,7 +137,7 @@ export function checkForm(script, atNode, signal) {
     /** @type {(event: MessageEvent<CheckProgress | CheckReport>) => void} */
     worker.onmessage = ({ data }) => {
       if ("verdict" in data) {
-        [bar.className] = VERDICTS[data.verdict];
+        [bar.className] = RESULTS[data.verdict];
         return end(shownReport(data, job, !!own));
       }
       Object.assign(bar, {

@@ -26,10 +26,10 @@ export const grantWords = ({ name, ...values }) => [
  * @type {(values: Record<string, string>) => Promise<Child>} */
 export async function issueGrant(values) {
   /** @type {Api["SignInWays"]} */
-  const { people } = await api("session");
+  const { people: ssoUrl } = await api("session");
   /** @type {Api["GrantMade"]} */
   const made = await api("grants", {
-    body: { ...values, owner: values.owner || null, collect: !!people },
+    body: { ...values, owner: values.owner || null, collect: !!ssoUrl },
   });
   return [
     notice("allow", `Grant ${made.name} created.`),

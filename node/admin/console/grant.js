@@ -31,7 +31,7 @@ export async function page({ query, me }) {
   const grant = await api(path("grants", query.name));
   const { id, name, owner, binding } = grant;
   /** @type {[Api["UsagePage"], Api["SignIn"][], Api["Owner"] | undefined, (name: string) => Child]} */
-  const [usage, signIns, person, warning] = await Promise.all([
+  const [usage, signIns, user, warning] = await Promise.all([
     api(address("usage", { find: name, after: name.slice(0, -1) })),
     owner ? api(address("sign-ins", { owner })) : [],
     api(path("owners", owner ?? id)).catch(() => undefined),
@@ -83,7 +83,7 @@ export async function page({ query, me }) {
         ),
     ),
     ownSignIns.length > 0 && section("Sign-ins", signInTable(ownSignIns, me)),
-    labelCounters(owner ?? id, person?.seen ?? {}, me),
+    labelCounters(owner ?? id, user?.seen ?? {}, me),
   ];
 }
 

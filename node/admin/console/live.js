@@ -16,7 +16,7 @@ import {
   time,
 } from "./dom.js";
 import { panel } from "./layout.js";
-import { verdict } from "./outcomes.js";
+import { outcomeBadge } from "./outcomes.js";
 
 const HEADS = ["Time", "Grant", "Server", "Tool", "Outcome", "Rule"];
 const [ROWS_MAX, AGAIN_MS, SPOKEN_MS, SILENT_MS] = [500, 1000, 10_000, 10_000];
@@ -28,7 +28,7 @@ const row = ({ index, t, grant, server, tool, rule, outcome }) =>
     foreign(grant),
     server,
     foreign(tool),
-    verdict(outcome),
+    outcomeBadge(outcome),
     foreign(rule),
   ]);
 

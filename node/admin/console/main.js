@@ -36,7 +36,7 @@ async function greet(signedIn) {
   /** @type {Api["RoleHolder"][]} */
   const roles = await api("admins");
   me.onlyServers = roles.find(
-    ({ person, servers }) => person === me.name && servers?.length,
+    ({ person: user, servers }) => user === me.name && servers?.length,
   )?.servers;
 }
 

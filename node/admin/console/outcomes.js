@@ -31,7 +31,7 @@ export const toneOf = (outcome) => meaning(outcome)[0];
 
 /** The badge of an outcome or a decision.
  * @type {(outcome: string) => HTMLElement} */
-export const verdict = (outcome) => badge(...meaning(outcome));
+export const outcomeBadge = (outcome) => badge(...meaning(outcome));
 
 /** @type {(rows: Api["CountRow"][], tone?: Tone) => number} */
 export const callsIn = (rows, tone) =>

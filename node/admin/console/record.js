@@ -2,7 +2,7 @@
 
 import { api } from "./api.js";
 import { address, box, facts, foreign, link, span, time } from "./dom.js";
-import { verdict } from "./outcomes.js";
+import { outcomeBadge } from "./outcomes.js";
 
 /** @type {(index: string | number) => Promise<Fields>} */
 export async function fetchRecord(index) {
@@ -23,7 +23,7 @@ export function callFacts(intent) {
   const hidden = keys.filter((key) => !clear.has(`args.${key}`));
   return facts({
     Time: link(time(intent.t), "call", { id: intent.call }),
-    Decision: [verdict(intent.verdict), intent.reason && `, ${intent.reason}`],
+    Decision: [outcomeBadge(intent.verdict), intent.reason && `, ${intent.reason}`],
     Grant: foreign(intent.label),
     User: foreign(intent.owner),
     Client: foreign(intent.client),

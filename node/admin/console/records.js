@@ -19,7 +19,7 @@ import {
 } from "./dom.js";
 import { jsonBlock } from "./json.js";
 import { panel, title } from "./layout.js";
-import { verdict } from "./outcomes.js";
+import { outcomeBadge } from "./outcomes.js";
 import { callFacts, fetchRecord } from "./record.js";
 import { dataTable } from "./table.js";
 
@@ -131,7 +131,7 @@ const RECORD_COLUMNS = [
   [
     "Result",
     (one) => one.verdict ?? one.status,
-    (one) => (one.verdict ?? one.status) && verdict(one.verdict ?? one.status),
+    (one) => (one.verdict ?? one.status) && outcomeBadge(one.verdict ?? one.status),
   ],
 ];
 

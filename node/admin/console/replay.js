@@ -38,9 +38,12 @@ export async function replayCalls(name, text, since) {
 /** @type {(name: string, area: HTMLTextAreaElement, period?: string) => Child} */
 export function replay(name, area, period = "7d") {
   const outdated = box("unsure");
-  let judged = "";
+  let replayed = "";
   const compare = () =>
-    fill(outdated, judged && judged !== area.value && "◆ The draft has changed since this replay.");
+    fill(
+      outdated,
+      replayed && replayed !== area.value && "◆ The draft has changed since this replay.",
+    );
   area.addEventListener("input", compare);
   const form = action({
     label: "Replay calls",
@@ -49,7 +52,7 @@ export function replay(name, area, period = "7d") {
     run: async ({ since }) => {
       const text = area.value;
       const result = await replayCalls(name, text, since);
-      judged = text;
+      replayed = text;
       compare();
       return result;
     },

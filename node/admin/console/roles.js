@@ -26,10 +26,10 @@ const roleFields = (holder) => [
 /** @type {(text: string) => string[]} */
 const names = (text) => text.split(/[\s,]+/).filter(Boolean);
 /** @type {(verb: string, values: Record<string, string>) => (string | undefined)[]} */
-const roleWords = (verb, { person, servers, ...rest }) => [
+const roleWords = (verb, { person: user, servers, ...rest }) => [
   "role",
   verb,
-  person || "NAME",
+  user || "NAME",
   ...flags(rest),
   ...names(servers).map((one) => `--server=${one}`),
 ];
@@ -64,8 +64,8 @@ export async function page({ me }) {
         [
           [
             "User",
-            ({ person }) => person,
-            ({ person }) => link(foreign(person), "users", { name: person }),
+            ({ person: user }) => user,
+            ({ person: user }) => link(foreign(user), "users", { name: user }),
           ],
           [
             "Role",
@@ -73,8 +73,8 @@ export async function page({ me }) {
           ],
           [
             "Source",
-            ({ person, from_sso }) =>
-              from_sso ? "SSO rules" : warning(person) ? "Configuration files" : "Assigned",
+            ({ person: user, from_sso }) =>
+              from_sso ? "SSO rules" : warning(user) ? "Configuration files" : "Assigned",
           ],
           ["Expires", ({ expires }) => expires, ({ expires }) => time(expires)],
           [
@@ -91,16 +91,16 @@ export async function page({ me }) {
 
 /** @type {(holder: Api["RoleHolder"], warning: (name: string) => Child) => Child} */
 function changeButtons(holder, warning) {
-  const { person } = holder;
-  const route = path("admins", person);
+  const { person: user } = holder;
+  const route = path("admins", user);
   return [
     !holder.from_sso && [
       dialogButton("Change", "", () => ({
-        title: ["Change the role of ", foreign(person)],
-        about: warning(person),
+        title: ["Change the role of ", foreign(user)],
+        about: warning(user),
         label: "Save role",
         fields: roleFields(holder),
-        words: (values) => roleWords("set", { ...values, person }),
+        words: (values) => roleWords("set", { ...values, person: user }),
         run: ({ role, servers }) =>
           api(route, { method: "PUT", body: { role, servers: names(servers) } }).then(() =>
             refresh("Role changed."),
@@ -109,26 +109,26 @@ function changeButtons(holder, warning) {
       dialogButton("Rotate token", "", () => ({
         about: line(
           "The current token of ",
-          foreign(person),
+          foreign(user),
           " stops working, and their console sessions end.",
         ),
         label: "Create new token",
         danger: true,
-        words: () => ["role", "rotate", person],
+        words: () => ["role", "rotate", user],
         run: () => api(`${route}/rotate`, { body: {} }).then(({ token }) => shownOnce(token)),
       })),
     ],
     dialogButton("Remove", "danger", () => ({
-      title: ["Remove the role of ", foreign(person), "?"],
+      title: ["Remove the role of ", foreign(user), "?"],
       about: [
-        warning(person),
+        warning(user),
         line(
           "Their token and console sessions stop working. Their grants stay.",
           holder.from_sso && " The SSO rules give the role again at the next sign-in.",
         ),
       ],
       label: "Remove role",
-      words: () => ["role", "remove", person],
+      words: () => ["role", "remove", user],
       run: () => api(route, { method: "DELETE" }).then(() => refresh("Role removed.")),
     })),
   ];

@@ -32,9 +32,9 @@ const references = (text, sign) =>
 
 /** @type {(server?: Api["Server"]) => Child} */
 export function serverFields(server) {
-  const { program } = server ?? {};
+  const stdio = server?.program;
   stored = undefined;
-  const chosen = program ? "stdio" : (server?.transport ?? "http");
+  const chosen = stdio ? "stdio" : (server?.transport ?? "http");
   const remote = box(
     "fields",
     field("URL", {
@@ -63,11 +63,11 @@ export function serverFields(server) {
     textField("Program and arguments, one to a line", {
       name: "command",
       rows: 4,
-      value: program?.command.join("\n") ?? "",
+      value: stdio?.command.join("\n") ?? "",
     }),
     textField("Environment, one to a line, as NAME=stored:CREDENTIAL", {
       name: "environment",
-      value: asLines(program?.environment, "="),
+      value: asLines(stdio?.environment, "="),
     }),
   );
   /** @type {(transport: string) => void} */

@@ -20,7 +20,7 @@ import {
 } from "./dom.js";
 import { jsonBlock, parseExactly } from "./json.js";
 import { badge, card, notice, title } from "./layout.js";
-import { healthOf, verdict } from "./outcomes.js";
+import { healthOf, outcomeBadge } from "./outcomes.js";
 import { saveServer, serverFields, serverWords } from "./server-form.js";
 import { dataTable } from "./table.js";
 
@@ -46,7 +46,7 @@ export async function page({ query, me }) {
     "Last failure": failure && [
       link(time(failure.last), "call", { record: failure.index }),
       " ",
-      verdict(`${failure.outcome}`),
+      outcomeBadge(`${failure.outcome}`),
       " ",
       foreign(failure.cause),
     ],

@@ -11,15 +11,15 @@ const base64url = (bytes) =>
     .replaceAll("/", "_")
     .replaceAll("=", "");
 
-/** @type {(people: string) => Promise<Child>} */
-async function toCompany(people) {
+/** @type {(ssoUrl: string) => Promise<Child>} */
+async function signInWithSso(ssoUrl) {
   const [state, verifier] = [16, 32].map((bytes) =>
     base64url(crypto.getRandomValues(new Uint8Array(bytes))),
   );
   sessionStorage.signIn = JSON.stringify({ state, verifier, hash: location.hash });
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(verifier));
   location.assign(
-    address(`${people}/authorize`, {
+    address(`${ssoUrl}/authorize`, {
       response_type: "code",
       client_id: isConsole ? "console" : "my-access",
       redirect_uri: location.origin + location.pathname,
@@ -35,7 +35,7 @@ async function toCompany(people) {
  * @type {(why: string) => Promise<void>} */
 export async function ask(why) {
   /** @type {Api["SignInWays"]} */
-  const { people, has_provider } = await api("session");
+  const { people: ssoUrl, has_provider } = await api("session");
   const byToken = action({
     label: "Sign in",
     fields: field("Your token", { name: "token", type: "password", required: true, size: 48 }),
@@ -52,7 +52,9 @@ export async function ask(why) {
     why && el("p", { role: "alert" }, problem(why)),
     !isSecureContext &&
       line(problem("Signing in requires HTTPS, except from the node's own machine.")),
-    has_provider && people && action({ label: "Sign in with SSO", run: () => toCompany(people) }),
+    has_provider &&
+      ssoUrl &&
+      action({ label: "Sign in with SSO", run: () => signInWithSso(ssoUrl) }),
     isConsole
       ? [byToken, line("Or sign in from the command line: ", command("console"))]
       : line("An administrator can send you a link for a new grant."),

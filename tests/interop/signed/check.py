@@ -112,10 +112,10 @@ def start_examples(nodes: list[str]) -> dict[str, int]:
     """The port of each example. They fetch the keys from different nodes."""
     examples = shutil.copytree(ROOT / "deploy/verify-requests", PEERS / "verify-requests", dirs_exist_ok=True)
     issuer, ports = json.loads(shell("tollbook signing-key list --output json"))["issuer"], {}
-    for name, program, node in [("ts", NODE, nodes[1]), ("py", sys.executable, nodes[2])]:
+    for name, interpreter, node in [("ts", NODE, nodes[1]), ("py", sys.executable, nodes[2])]:
         port, front = free_port(), free_port()
         url, jwks = f"http://127.0.0.1:{front}/mcp", f"{node}/.well-known/jwks.json"
-        start(name, port, program, f"{examples}/server.{name}", str(port), url, issuer, jwks)
+        start(name, port, interpreter, f"{examples}/server.{name}", str(port), url, issuer, jwks)
         relay = ThreadingHTTPServer(("127.0.0.1", front), functools.partial(Relay, port=port, held=HELD))
         threading.Thread(target=relay.serve_forever, daemon=True).start()
         shell(f"tollbook server add {name} --url {url} --sign-requests")

@@ -7,7 +7,7 @@ class Calls {
   continues = false;
   /** Null once it is revoked or removed.
    * @type {Map<string, {revision: number, digest?: string} | null>} */
-  inForce = new Map();
+  active = new Map();
   /** @type {Map<string, number>} */
   sequences = new Map();
   /** The grant of each open call.
@@ -23,14 +23,14 @@ class Calls {
     const change =
       kind === "admin" && /^(grant|server|policy)_(?:(revoke|remove)$)?/.exec(record.action);
     if (change)
-      this.inForce.set(
+      this.active.set(
         `${change[1]} ${record.target}`,
         change[2] ? null : { revision: record.revision },
       );
     if (kind === "intent" || kind === "list") {
-      this.checkInForce(`grant ${grant}`, record.grant_revision);
-      this.checkInForce(`server ${record.server}`, record.server_revision);
-      if (policy) this.checkInForce(`policy ${policy.name}`, policy.revision, policy.digest);
+      this.checkActive(`grant ${grant}`, record.grant_revision);
+      this.checkActive(`server ${record.server}`, record.server_revision);
+      if (policy) this.checkActive(`policy ${policy.name}`, policy.revision, policy.digest);
     }
     if (gs !== undefined && grant !== undefined) {
       const last = this.sequences.get(grant);
@@ -51,8 +51,8 @@ class Calls {
   }
 
   /** @type {(name: string, revision?: number, digest?: string) => void} */
-  checkInForce(name, revision, digest) {
-    const row = this.inForce.get(name);
+  checkActive(name, revision, digest) {
+    const row = this.active.get(name);
     if (name.endsWith("…") || (row === undefined && (this.isWithin || this.continues))) return;
     must(
       row && (revision ?? row.revision) === row.revision && (row.digest ?? digest) === digest,
