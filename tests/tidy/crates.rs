@@ -45,12 +45,13 @@ const EDGES: [(&str, &str); 20] = [
     ("upstream", "audit base mcp state"),
 ];
 
-/// Crates that may use anything and that nothing uses.
-const LEAVES: [&str; 8] = [
+/// Crates that may use anything and that no shipped code uses.
+const LEAVES: [&str; 9] = [
     "tollbook-bench",
     "tollbook-bench-cedar",
     "tollbook-fuzz",
     "tollbook-fuzz-targets",
+    "tollbook-kit",
     "tollbook-loadtest",
     "tollbook-peer-tiles",
     "tollbook-sim",

@@ -1,6 +1,6 @@
 //! The demo, as `make demo` runs it.
 
-mod binary;
+use tollbook_kit::tollbook;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_shows_each_decision_and_an_audit_log_that_verifies() {
@@ -30,10 +30,7 @@ async fn the_demo_shows_each_decision_and_an_audit_log_that_verifies() {
 /// The demo starts three node processes from its own binary.
 #[test]
 fn the_demo_of_three_nodes_ends_with_identical_audit_logs() {
-    let done = std::process::Command::new(binary::path())
-        .args(["demo", "--nodes", "3"])
-        .output()
-        .unwrap();
+    let done = tollbook().args(["demo", "--nodes", "3"]).output().unwrap();
     let shown = String::from_utf8_lossy(&done.stdout);
     let errors = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success(), "{shown}\n{errors}");

@@ -1,11 +1,11 @@
 //! Old command and flag names keep working, hidden and without a warning, and a wrong guess gets a
 //! tip that helps.
 
-use std::process::{Output, Stdio};
+use std::process::Output;
 
 use tempfile::TempDir;
 
-use super::{code, stdout, tollbook};
+use tollbook_kit::{code, stderr, stdout, tollbook};
 
 /// The documented spelling, then an alias of it.
 const ALIASES: [(&str, &str); 19] = [
@@ -50,12 +50,8 @@ fn run(line: &str) -> Output {
     let home = TempDir::new().unwrap();
     let mut command = tollbook();
     command.current_dir(&home).env("TOLLBOOK_DIR", "no-node");
-    command.args(line.split(' ')).stdin(Stdio::null());
+    command.args(line.split(' '));
     command.output().unwrap()
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8(output.stderr.clone()).unwrap()
 }
 
 #[test]

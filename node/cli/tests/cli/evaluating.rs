@@ -7,7 +7,9 @@ use std::process::{Output, Stdio};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{code, data, run, run_with, stderr, stdout, tollbook};
+use tollbook_kit::{code, run, run_with, stderr, stdout, tollbook};
+
+use crate::data;
 
 const REFUNDS: &str = r#"{"version":"1","default":"deny","tools":{
     "refund":{"deny_if":[{"conditions":[{"path":"args.amount","op":"gt","value":100}],

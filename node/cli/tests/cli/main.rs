@@ -7,71 +7,22 @@
 )]
 
 mod aliases;
-#[path = "../binary/mod.rs"]
-mod binary;
 mod evaluating;
 
 use std::fs;
-use std::io::Write as _;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-fn tollbook() -> Command {
-    let mut command = Command::new(binary::path());
-    for variable in ["TOLLBOOK_DIR", "TOLLBOOK_ADDR", "TOLLBOOK_TOKEN_FILE"] {
-        command.env_remove(variable);
-    }
-    command
-}
-
-fn run(arguments: &[&str]) -> Output {
-    tollbook()
-        .args(arguments)
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
-}
-
-/// Runs with `input` on standard input.
-fn run_with(arguments: &[&str], input: &[u8]) -> Output {
-    let mut child = tollbook()
-        .args(arguments)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    // The command may exit without reading all of the input.
-    drop(child.stdin.take().unwrap().write_all(input));
-    child.wait_with_output().unwrap()
-}
-
-fn code(output: &Output) -> i32 {
-    output.status.code().unwrap()
-}
-
-fn stdout(output: &Output) -> String {
-    String::from_utf8(output.stdout.clone()).unwrap()
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8(output.stderr.clone()).unwrap()
-}
+use tollbook_kit::{code, repository, run, run_with, stderr, stdout, tollbook};
 
 fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/cli")
-        .join(name)
-}
-
-fn root(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../..")
         .join(name)
 }
 
@@ -369,7 +320,7 @@ fn findings_as_json_name_file_code_and_place() {
 
 #[test]
 fn every_published_policy_loads_and_gives_the_published_decisions() {
-    let rows = fs::read_to_string(root("node/policy/tests/data/calls.jsonl")).unwrap();
+    let rows = fs::read_to_string(repository("node/policy/tests/data/calls.jsonl")).unwrap();
     let rows: Vec<Value> = rows
         .lines()
         .map(|row| serde_json::from_str(row).unwrap())
@@ -382,7 +333,7 @@ fn every_published_policy_loads_and_gives_the_published_decisions() {
     names.dedup();
     assert_eq!(names.len(), 7);
     for name in names {
-        let policy = root("deploy/policies").join(name);
+        let policy = repository("deploy/policies").join(name);
         let policy = policy.to_str().unwrap();
         assert_eq!(code(&run(&["policy", "check", policy])), 0, "{name}");
         let rows: Vec<&Value> = rows.iter().filter(|row| row["policy"] == name).collect();

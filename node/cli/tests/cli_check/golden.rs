@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use tollbook_kit::text;
 use tollbook_policy::codes;
 
-use super::{check, folder, same, text};
+use super::{check, folder, same};
 
 /// Error codes without a golden file, because each needs a very large policy. The policy crate's
 /// tests and `hostile.rs` generate those.

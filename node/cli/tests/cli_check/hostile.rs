@@ -7,9 +7,8 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
+use tollbook_kit::{binary, text};
 use tollbook_policy::limits;
-
-use super::text;
 
 /// The time limit, enforced by `timeout`. Far more than any case needs.
 const SECONDS: &str = "20";
@@ -21,7 +20,7 @@ fn bounded(file: &Path) -> (i32, String) {
     let script = format!("ulimit -v {KIBIBYTES}; exec timeout {SECONDS} \"$@\"");
     let output = Command::new("sh")
         .args(["-c", &script, "sh"])
-        .arg(crate::binary::path())
+        .arg(binary())
         .args(["policy", "check"])
         .arg(file)
         .stdin(Stdio::null())

@@ -6,32 +6,27 @@
     reason = "a test that cannot set itself up must stop; its files need not last"
 )]
 
-#[path = "../binary/mod.rs"]
-mod binary;
 mod golden;
 mod hostile;
 mod sarif;
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
+
+use tollbook_kit::tollbook;
 
 /// Runs `policy check` with `folder` as the working directory.
 fn check(folder: &Path, arguments: &[&str]) -> Output {
-    Command::new(binary::path())
+    tollbook()
         .args(["policy", "check"])
         .args(arguments)
         .current_dir(folder)
-        .stdin(Stdio::null())
         .output()
         .unwrap()
 }
 
 fn folder(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8(bytes.to_vec()).unwrap()
 }
 
 /// Compares with a golden file. With `TOLLBOOK_BLESS` set, rewrites the file; review the diff.

@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 
-use super::{check, folder, same, text};
+use tollbook_kit::{text, tollbook};
+
+use super::{check, folder, same};
 
 fn number(value: &Value) -> usize {
     usize::try_from(value.as_u64().unwrap()).unwrap()
@@ -77,7 +79,7 @@ fn no_other_command_prints_sarif() {
         &["policy", "list", "--addr", "http://127.0.0.1:1"][..],
         &["version"],
     ] {
-        let output = std::process::Command::new(crate::binary::path())
+        let output = tollbook()
             .args(arguments)
             .args(["--output", "sarif"])
             .output()

@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 
-use crate::tools::fixture::{Agent, ClusterFixture, assert_has, message_in, tool};
+use tollbook_kit::assert_has;
+
+use crate::tools::fixture::{Agent, ClusterFixture, message_in, tool};
 
 const ALL: &str = "mcp/";
 const SEARCH: &str = "mcp/~search/";

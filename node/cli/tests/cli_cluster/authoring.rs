@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 use tollbook_audit::dir::Records;
+use tollbook_kit::assert_has;
 
-use crate::tools::fixture::{ClusterFixture, assert_has, tool};
+use crate::tools::fixture::{ClusterFixture, tool};
 
 /// The policy that a command prints, saved in a file.
 fn saved(office: &ClusterFixture, line: &str) -> String {

@@ -2,21 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
+use std::process::Output;
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::segments;
 use tollbook_daemon::offline::backup::{BackupError, open_backup, read_state};
+use tollbook_kit::{Node, assert_refused, output_with, policy, text, tollbook};
 use tollbook_state::State;
 use tollbook_state::codec::{encode_row_count, encode_rows};
-
-use crate::node::{Node, policy, text, tollbook};
-use crate::prune::joined;
 
 /// A node with one server, one policy, an active grant and a revoked grant.
 pub(crate) fn furnished() -> Node {
@@ -49,15 +46,6 @@ fn restore(backup: &Path, to: &Path, rest: &[&str]) -> Output {
     on_backup("restore", backup, &[&to[..], &any, rest].concat())
 }
 
-/// Asserts that the command failed with this exit code and error code.
-#[track_caller]
-pub(crate) fn refused(output: &Output, exit: i32, code: &str) {
-    let said = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(exit), "{said}");
-    assert!(said.contains(&format!("error[{code}]: ")), "{said}");
-    assert!(output.stdout.is_empty(), "{output:?}");
-}
-
 #[test]
 fn a_backup_of_a_running_node_verifies_and_nothing_else_is_overwritten() {
     let node = furnished();
@@ -70,7 +58,7 @@ fn a_backup_of_a_running_node_verifies_and_nothing_else_is_overwritten() {
     let other = Node::start();
     for (node, to) in [(&other, &backup), (&node, &node.dir)] {
         let made = node.run(&["backup", "create", to.to_str().unwrap()]);
-        refused(&made, 2, "TB-DIR-NOT-EMPTY");
+        assert_refused(&made, 2, "TB-DIR-NOT-EMPTY");
     }
     assert!(on_backup("verify", &backup, &[]).status.success());
     // The backup's audit log is a prefix of the node's, and the backup has no keys.
@@ -81,7 +69,7 @@ fn a_backup_of_a_running_node_verifies_and_nothing_else_is_overwritten() {
 
 /// Adds and removes a member, which starts a new segment.
 fn change_members(node: &Node, name: &str) {
-    joined(node, name);
+    node.join(name);
     node.json(&["cluster", "remove", name]);
 }
 
@@ -133,7 +121,7 @@ fn an_earlier_backup_is_brought_up_to_date_and_usable_at_each_step() {
     // An update detects a previous state that does not match the audit log.
     forge_token(&backup);
     let forged = node.run(&["backup", "create", backup.to_str().unwrap()]);
-    refused(&forged, 3, "TB-BACKUP-TAMPERED");
+    assert_refused(&forged, 3, "TB-BACKUP-TAMPERED");
 }
 
 /// Changes the token hash of the grant `live` in a backup's state.
@@ -157,23 +145,23 @@ fn a_backup_whose_state_contradicts_the_audit_log_is_rejected() {
     let file = backup.join("state");
     let good = fs::read(&file).unwrap();
     forge_token(&backup);
-    refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
+    assert_refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
     let to = node.dir.with_file_name("restored");
     let restored = restore(&backup, &to, &["--grants", "keep"]);
-    refused(&restored, 3, "TB-BACKUP-TAMPERED");
+    assert_refused(&restored, 3, "TB-BACKUP-TAMPERED");
     assert!(!to.exists());
 
     let mut damaged = good.clone();
     damaged[good.len() / 2] ^= 1;
     fs::write(&file, damaged).unwrap();
-    refused(&on_backup("verify", &backup, &[]), 4, "TB-BACKUP");
+    assert_refused(&on_backup("verify", &backup, &[]), 4, "TB-BACKUP");
     fs::write(&file, &good).unwrap();
     assert!(on_backup("verify", &backup, &[]).status.success());
     let segment = backup.join("log/seg/00000000000000000000.tbs");
     let mut audit_log = fs::read(&segment).unwrap();
     audit_log[400] ^= 1;
     fs::write(&segment, audit_log).unwrap();
-    refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
+    assert_refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
 }
 
 /// Replaces the backup's in-memory rows, and writes a matching checksum.
@@ -239,7 +227,7 @@ fn no_row_of_a_backup_can_be_dropped_or_changed_and_it_cannot_pose_as_an_older_o
     put_state(&backup, &checked.state);
     assert!(on_backup("verify", &backup, &[]).status.success());
     pose_as_older(&backup);
-    refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
+    assert_refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
 }
 
 #[test]
@@ -275,9 +263,9 @@ fn a_restore_starts_a_new_log_that_names_the_old_one() {
     let backup = back_up(&node);
     let origin = node.json(&["cluster", "status"])["cluster"].clone();
     let at = |name: &str| node.dir.with_file_name(name);
-    refused(&restore(&backup, &at("unsaid"), &[]), 2, "TB-USAGE");
+    assert_refused(&restore(&backup, &at("unsaid"), &[]), 2, "TB-USAGE");
     let other = restore(&backup, &node.dir, &["--grants", "keep"]);
-    refused(&other, 2, "TB-DIR-NOT-EMPTY");
+    assert_refused(&other, 2, "TB-DIR-NOT-EMPTY");
     for (grants, count) in [("keep", 1), ("drop", 0)] {
         let to = at(grants);
         let done = restore(&backup, &to, &["--grants", grants, "--output", "json"]);
@@ -341,39 +329,19 @@ fn an_auditor_with_the_files_of_before_a_restore_is_told_what_to_ask_for() {
 
 /// Runs `recover` with `typed` on stdin.
 fn recover(dir: &Path, typed: &str) -> Output {
-    let mut child = tollbook()
-        .args(["recover", "--from-survivor", "--reason", "a test", "--dir"])
-        .arg(dir)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let typing = child.stdin.take().unwrap().write_all(typed.as_bytes());
-    // The command may have failed before reading its input.
-    drop(typing);
-    child.wait_with_output().unwrap()
+    let arguments = ["recover", "--from-survivor", "--reason", "a test", "--dir"];
+    output_with(tollbook().args(arguments).arg(dir), typed.as_bytes())
 }
 
 #[test]
 fn recover_requires_typing_the_cluster_name() {
     let node = Node::start();
-    let token = node.dir.with_file_name("join.token");
-    fs::write(&token, node.run(&["cluster", "token"]).stdout).unwrap();
-    let peer = node.json(&["cluster", "token"])["peer"].clone();
-    let mut join = tollbook();
-    join.args(["join", peer.as_str().unwrap(), "--name", "lost"]);
-    for listener in ["--listen", "--admin", "--peer"] {
-        join.args([listener, "127.0.0.1:0"]);
-    }
-    join.arg("--token-file").arg(&token);
-    join.arg("--dir").arg(node.dir.with_file_name("lost"));
-    assert!(join.output().unwrap().status.success());
+    node.join("lost");
     let origin = node.json(&["cluster", "status"])["cluster"].clone();
     let origin = origin.as_str().unwrap();
-    refused(&recover(&node.dir, origin), 1, "TB-DIR-IN-USE");
+    assert_refused(&recover(&node.dir, origin), 1, "TB-DIR-IN-USE");
     let stopped = node.stop();
-    refused(&recover(&stopped.dir, "yes\n"), 2, "TB-USAGE");
+    assert_refused(&recover(&stopped.dir, "yes\n"), 2, "TB-USAGE");
     let done = recover(&stopped.dir, &format!("{origin}\n"));
     assert_eq!(
         text(&done.stdout),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::captured_node::{CapturedNode, hits};
-use crate::node::{text, tollbook};
-use crate::web;
+use tollbook_kit::{Node, http, mock, text, tollbook};
+
+use crate::secrets::hits;
 
 /// Name, owner flags and value: a header that gets replaced, its replacement, a user's own
 /// credential, one in a URL, and one in a stdio server's environment.
@@ -22,18 +22,18 @@ const REFUSED: &str = "rEfu5edPl38nnGz60h";
 
 /// A server that succeeds once, then fails in each way that makes the gateway report an error.
 fn server(heard: Arc<Mutex<Vec<String>>>) -> String {
-    web::serve(move |request| {
+    mock::serve(move |request| {
         let mut heard = heard.lock();
         heard.push(request.head.clone());
         match heard.len() {
-            1 => web::response(200, "", web::RESULT),
-            2 => web::response(
+            1 => mock::response(200, "", mock::RESULT),
+            2 => mock::response(
                 307,
                 &format!("Location: /moved{}\r\n", request.target()),
                 "",
             ),
-            3 => web::response(401, "", &request.head),
-            4 => web::response(500, "", &request.head),
+            3 => mock::response(401, "", &request.head),
+            4 => mock::response(500, "", &request.head),
             5 => request.head.clone(),
             _ => String::new(),
         }
@@ -44,7 +44,10 @@ fn server(heard: Arc<Mutex<Vec<String>>>) -> String {
 fn no_secret_appears_in_any_file_or_output() {
     let home = tempfile::tempdir().unwrap();
     let executables = "\n[programs]\nmode = \"unconfined\"\n";
-    let mut node = CapturedNode::start(home.path().join("node"), &["init"], executables);
+    let mut node = Node::builder()
+        .captured()
+        .settings(executables)
+        .create(home.path().join("node"), &["init"]);
     for (name, owner, value) in KEPT {
         let set = [&["credential", "set", name, "--from", "env:VALUE"], owner].concat();
         assert!(node.run_with(&set, value).status.success());
@@ -99,7 +102,7 @@ fn no_secret_appears_in_any_file_or_output() {
     assert_eq!(hits(home.path(), &[sealing.trim().to_owned()]), [key_file]);
 }
 
-fn call_servers(node: &CapturedNode) {
+fn call_servers(node: &Node) {
     let heard = Arc::default();
     let url = server(Arc::clone(&heard)) + "/{stored:address}/mcp?key={stored:address}";
     let headers = [
@@ -137,7 +140,7 @@ fn call_servers(node: &CapturedNode) {
         ]);
         let [endpoint, token] = ["endpoint", "token"].map(|key| grant[key].as_str().unwrap());
         for _ in 0..6 {
-            let answer = web::call(endpoint, token);
+            let answer = http::call(endpoint, token);
             node.note((answer.head + &answer.body).as_bytes());
         }
     }

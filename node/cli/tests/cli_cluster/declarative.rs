@@ -10,9 +10,9 @@ use std::path::Path;
 use regex::Regex;
 use serde_json::json;
 
-use crate::node::text;
-use crate::tools::fixture::{ClusterFixture, assert_has, tool};
-use crate::web;
+use tollbook_kit::{assert_has, http, text};
+
+use crate::tools::fixture::{ClusterFixture, tool};
 
 const OPEN: &str = "policies: {open: {document: {version: '1', default: allow}}}\n";
 
@@ -159,7 +159,7 @@ fn a_token_works_at_its_servers_name_and_keeps_working_under_another_policy() {
     let grant = office.json("grant create g --server shop");
     let call = |name: &str| {
         let url = format!("{}/mcp/{name}", office.nodes[0].address("data"));
-        web::call(&url, grant["token"].as_str().unwrap())
+        http::call(&url, grant["token"].as_str().unwrap())
     };
     assert_has(&call("shop/").body, "POLICY DENIED");
     office.run("grant set g --policy open", 0);

@@ -5,19 +5,17 @@ mod protocols;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use tollbook_audit::dir::create_witness_key;
+use tollbook_kit::http::Message;
+use tollbook_kit::{Node, Process, assert_has, eventually, mock, text, tollbook};
 
-use crate::node::{text, tollbook};
-use crate::tools::fixture::{ClusterFixture, always_asks, assert_has, eventually, tool};
-use crate::web::{self, Message};
+use crate::tools::fixture::{ClusterFixture, always_asks, tool};
 
 /// An HTTP receiver that responds with `status` and records the requests that it accepted.
 #[derive(Clone)]
@@ -34,7 +32,7 @@ impl Receiver {
             Arc::<Mutex<Vec<_>>>::default(),
         );
         let (own_status, own) = (Arc::clone(&status), Arc::clone(&accepted));
-        let url = web::serve(move |request| {
+        let url = mock::serve(move |request| {
             let status = if request.body.len() > bytes_max {
                 413
             } else {
@@ -42,7 +40,7 @@ impl Receiver {
             };
             own.lock().extend((status == 200).then(|| request.clone()));
             // Echo the request headers, including the credential, as a careless receiver would.
-            web::response(status, "Connection: close\r\n", &request.head)
+            mock::response(status, "Connection: close\r\n", &request.head)
         });
         Self {
             url,
@@ -271,7 +269,7 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
         pending["data"]["link"],
         office.nodes[0].address("admin") + "/console/#/approvals"
     );
-    server.lock().answer = web::response(502, "", "");
+    server.lock().answer = mock::response(502, "", "");
     (0..5).for_each(|_| drop(agent.call("b", &json!({}))));
     assert_eq!(
         hook.find(|one| one["type"] == "server.failing")["data"]["cause"],
@@ -308,7 +306,7 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
     };
     assert_eq!((hook.lines().len(), ids().len()), (5, 5));
     office.nodes[0].kill();
-    office.nodes[0].serve();
+    office.nodes[0].restart();
     check_chats(&office, &hook, chats);
 }
 
@@ -342,17 +340,8 @@ fn check_chats(office: &ClusterFixture, hook: &Receiver, [slack, teams]: [Receiv
     assert!(!(all + &office.run("destination list", 0)).contains("CANARY"));
 }
 
-/// A process that ends with the test.
-struct Running(std::process::Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        drop(self.0.kill().and_then(|()| self.0.wait()));
-    }
-}
-
-fn start_witness(office: &ClusterFixture, key: &Path) -> (Running, String) {
-    let mut command: Command = tollbook();
+fn start_witness(office: &ClusterFixture, key: &Path) -> (Process, String) {
+    let mut command = tollbook();
     command
         .args(["audit", "witness", "--listen", "127.0.0.1:0", "--key"])
         .arg(key);
@@ -362,14 +351,9 @@ fn start_witness(office: &ClusterFixture, key: &Path) -> (Running, String) {
     command
         .arg("--kept")
         .arg(office.home.path().join("witnessed"));
-    let (mut child, mut url) = (
-        command.stdout(Stdio::piped()).spawn().unwrap(),
-        String::new(),
-    );
-    BufReader::new(child.stdout.take().unwrap())
-        .read_line(&mut url)
-        .unwrap();
-    (Running(child), url.trim().to_owned())
+    let mut witness = Process::spawn(&mut command);
+    let url = witness.line();
+    (witness, url)
 }
 
 #[test]
@@ -488,12 +472,10 @@ fn files_manage_destinations_and_a_restore_keeps_them() {
     restore
         .args(["--grants", "keep", "--seal-key"])
         .arg(office.nodes[0].dir.join("keys/seal.key"));
-    for listener in ["--listen", "--admin", "--peer"] {
-        restore.args([listener, "127.0.0.1:0"]);
-    }
+    restore.args(Node::LISTENERS);
     let restored = restore.output().unwrap();
     assert!(restored.status.success(), "{restored:?}");
-    let node = crate::node::Node::serve(&dir);
+    let node = Node::serve(&dir);
     assert_eq!(text(&node.run(&["export"]).stdout), exported);
     assert_eq!(node.json(&["audit", "hold", "list"])[0]["name"], "case");
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::node::{Node, policy, text};
+use tollbook_kit::{Node, policy, text};
 
 /// A node with a server `s`, a policy `p` and a grant `g`, and the grant's token.
 fn with_grant() -> (Node, String) {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::node::{text, tollbook};
+use tollbook_kit::{text, tollbook};
 
 /// Set `TOLLBOOK_GOLDEN` to rewrite the file, then review the diff.
 #[test]

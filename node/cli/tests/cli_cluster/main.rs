@@ -2,8 +2,7 @@
 //! own data directory.
 #![expect(
     clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "a test that cannot set itself up must stop, and its files need no durability"
+    reason = "a test's files and waits need no durability or node clock"
 )]
 
 #[cfg(test)]
@@ -12,12 +11,8 @@ mod aggregate;
 mod authoring;
 #[cfg(test)]
 mod backups;
-#[path = "../binary/mod.rs"]
-mod binary;
 #[cfg(test)]
 mod canaries;
-#[cfg(test)]
-mod captured_node;
 #[cfg(test)]
 mod console;
 #[cfg(test)]
@@ -30,8 +25,6 @@ mod grants;
 mod help;
 #[cfg(test)]
 mod members;
-#[path = "../cli_node/node.rs"]
-mod node;
 #[cfg(test)]
 mod oauth;
 #[cfg(test)]
@@ -43,6 +36,8 @@ mod prune;
 #[cfg(test)]
 mod retention;
 #[cfg(test)]
+mod secrets;
+#[cfg(test)]
 mod senders;
 #[cfg(test)]
 mod sessions;
@@ -50,5 +45,3 @@ mod sessions;
 mod tools;
 #[cfg(test)]
 mod vault;
-#[cfg(test)]
-mod web;

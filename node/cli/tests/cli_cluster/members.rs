@@ -1,18 +1,16 @@
 //! The `cluster` commands, starting from a single node.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
+use tollbook_kit::http::{self, Message};
+use tollbook_kit::{Node, text, tollbook};
 use tollbook_raft::{CaCertificate, WallClock, ask_to_join};
 use tollbook_state::command::{MAX_CLUSTER_VERSION, Micros};
 use tollbook_storage::{Engine as _, FORMAT, MetaKey, Paths, Rocks};
-
-use crate::node::{Node, text, tollbook};
 
 #[test]
 fn the_status_of_a_single_node_cluster_describes_its_node() {
@@ -184,9 +182,7 @@ fn a_join_token_is_printed_alone_and_used_up_by_one_node() {
     let join = |name: &str| {
         let mut join = tollbook();
         join.args(["join", peer]);
-        for listener in ["--listen", "--admin", "--peer"] {
-            join.args([listener, "127.0.0.1:0"]);
-        }
+        join.args(Node::LISTENERS);
         join.arg("--token-file")
             .arg(&file)
             .arg("--dir")
@@ -230,12 +226,8 @@ fn a_join_token_is_printed_alone_and_used_up_by_one_node() {
 
 /// Sends a request on a new connection. Returns the status and the whole response.
 fn raw(address: &str, request: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let status = answer.split(' ').nth(1).unwrap().parse().unwrap();
-    (status, answer)
+    let answer = http::exchange(address, request);
+    (Message::parse(&answer).status(), answer)
 }
 
 #[test]
@@ -303,9 +295,7 @@ fn ca_rotation_needs_no_restart_and_survives_one() {
         fs::write(&file, token).unwrap();
         let mut join = tollbook();
         join.args(["join", peer, "--name", name]);
-        for listener in ["--listen", "--admin", "--peer"] {
-            join.args([listener, "127.0.0.1:0"]);
-        }
+        join.args(Node::LISTENERS);
         join.arg("--token-file").arg(&file);
         let dir = node.dir.with_file_name(name);
         join.arg("--dir").arg(dir).output().unwrap()

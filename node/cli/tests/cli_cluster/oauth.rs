@@ -2,13 +2,11 @@
 //! `make peers` tests real ones.
 
 mod all_servers;
-mod browser;
 mod chaos;
 mod clients;
 mod documents;
 mod dpop;
 mod fixture;
-mod issuer;
 mod issuers;
 mod login;
 mod providers;

@@ -5,8 +5,10 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use serde_json::json;
 
+use tollbook_kit::{assert_has, eventually};
+
 use crate::destinations::{Receiver, store};
-use crate::tools::fixture::{Agent, ClusterFixture, assert_has, eventually, tool};
+use crate::tools::fixture::{Agent, ClusterFixture, tool};
 
 /// Connects until the server `s` has an outage, which must then appear everywhere.
 fn assert_outage(office: &ClusterFixture, agent: &Agent, reason: &str, cause: &str) {

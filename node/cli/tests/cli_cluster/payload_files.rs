@@ -10,11 +10,9 @@ use serde_json::{Value, json};
 use tollbook::client::{AdminClient, ClientError, NodeLocation};
 use tollbook_audit::layout::payload_name;
 use tollbook_audit::payload::payload_files;
+use tollbook_kit::{Node, http, mock, text, tollbook};
 
 use crate::backups::on_backup;
-use crate::node::{Node, text, tollbook};
-use crate::prune::joined;
-use crate::web;
 
 /// A node that captures arguments, and a grant on it.
 struct Capturing {
@@ -25,7 +23,7 @@ struct Capturing {
 impl Capturing {
     fn start() -> Self {
         let node = Node::start();
-        let url = web::serve(|_| web::response(200, "", web::RESULT)) + "/mcp";
+        let url = mock::serve(|_| mock::response(200, "", mock::RESULT)) + "/mcp";
         node.json(&["server", "add", "s", "--url", &url]);
         let policy = node.dir.with_extension("json");
         fs::write(&policy, r#"{"version":"1","default":"allow"}"#).unwrap();
@@ -36,17 +34,13 @@ impl Capturing {
 
     fn call(&self, times: u64) {
         let [url, token] = ["endpoint", "token"].map(|key| self.grant[key].as_str().unwrap());
-        let headers = format!(
-            "Authorization: Bearer {token}\r\nContent-Type: application/json\r\n\
-             Accept: application/json, text/event-stream\r\nMCP-Protocol-Version: 2026-07-28\r\n\
-             Mcp-Method: tools/call\r\nMcp-Name: pay\r\n"
-        );
+        let headers = http::call_headers(token, "pay");
         for amount in 0..times {
             let meta = json!({"io.modelcontextprotocol/protocolVersion": "2026-07-28",
                 "io.modelcontextprotocol/clientCapabilities": {}});
             let params = json!({"name": "pay", "arguments": {"amount": amount}, "_meta": meta});
             let body = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params});
-            let answer = web::send("POST", url, &headers, &body.to_string());
+            let answer = http::send("POST", url, &headers, &body.to_string());
             assert_eq!(answer.status(), 200, "{answer:?}");
         }
     }
@@ -146,7 +140,7 @@ fn a_deleted_file_comes_back_from_a_peer_and_is_never_served_to_readers() {
     let gateway = Capturing::start();
     let node = &gateway.node;
     gateway.call(3);
-    let peer = Node::serve(&joined(node, "peer"));
+    let peer = Node::serve(&node.join("peer"));
     let (path, whole) = (file(&node.dir), fs::read(file(&node.dir)).unwrap());
     let on_peer = peer.dir.join(path.strip_prefix(&node.dir).unwrap());
     let is_whole = |path: &Path| fs::read(path).is_ok_and(|bytes| bytes == whole);
@@ -180,7 +174,7 @@ fn a_deleted_file_comes_back_from_a_peer_and_is_never_served_to_readers() {
         let url = format!("http://{}/api/v1/audit/log{path}", node.admin());
         let token = node.token();
         let headers = format!("Authorization: Bearer {token}\r\nRange: bytes=0-9\r\n");
-        web::send("GET", &url, &headers, "")
+        http::send("GET", &url, &headers, "")
     };
     assert!(!get("").body.contains("payloads"));
     assert_eq!(get("/checkpoint").status(), 206);
@@ -219,7 +213,7 @@ fn pruning_deletes_the_payloads_of_the_pruned_records() {
     let node = &gateway.node;
     gateway.call(3);
     // A membership change starts a new segment.
-    joined(node, "one");
+    node.join("one");
     node.json(&["cluster", "remove", "one"]);
     let backup = gateway.back_up();
     assert!(file(&backup).exists());

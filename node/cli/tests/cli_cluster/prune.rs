@@ -1,28 +1,13 @@
 //! `audit prune` deletes old records while the nodes serve, and the remaining log stays valid.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::json;
 
-use crate::backups::{back_up, forge_token, furnished, on_backup, pose_as_older, refused};
-use crate::node::{Node, text, tollbook};
+use tollbook_kit::{Node, assert_refused, text, tollbook};
 
-/// Joins another member and returns its data directory. Does not start it.
-pub(crate) fn joined(node: &Node, name: &str) -> PathBuf {
-    let token = node.json(&["cluster", "token"]);
-    let [file, dir] = ["join.token", name].map(|name| node.dir.with_file_name(name));
-    fs::write(&file, token["token"].as_str().unwrap()).unwrap();
-    let mut join = tollbook();
-    join.args(["join", token["peer"].as_str().unwrap(), "--name", name]);
-    for listener in ["--listen", "--admin", "--peer"] {
-        join.args([listener, "127.0.0.1:0"]);
-    }
-    let join = join.arg("--token-file").arg(file).arg("--dir").arg(&dir);
-    let joined = join.output().unwrap();
-    assert!(joined.status.success(), "{joined:?}");
-    dir
-}
+use crate::backups::{back_up, forge_token, furnished, on_backup, pose_as_older};
 
 /// The index of the first record in a directory's audit log.
 fn first(dir: &Path) -> u64 {
@@ -61,20 +46,20 @@ fn a_pruned_log_verifies_and_supports_backups_and_new_members() {
     let node = furnished();
     // Each membership change starts a new segment.
     for name in ["one", "two"] {
-        joined(&node, name);
+        node.join(name);
         node.json(&["cluster", "remove", name]);
     }
     let would = node.json(&prune(&[]));
     let before = would["first_kept"].as_u64().unwrap();
     assert!(before > 0 && would["record"].is_null(), "{would}");
     assert_eq!(node.json(&prune(&["--yes"]))["first_kept"], json!(before));
-    refused(
+    assert_refused(
         &node.run(&prune(&["--yes"])),
         6,
         "TB-ADMIN-NOTHING-TO-PRUNE",
     );
     let ancient = ["audit", "prune", "--before", "2001-01-01", "--yes"];
-    refused(&node.run(&ancient), 6, "TB-ADMIN-NOTHING-TO-PRUNE");
+    assert_refused(&node.run(&ancient), 6, "TB-ADMIN-NOTHING-TO-PRUNE");
     goes(&node, before);
     // The log verifies even if pruning is the node's last action before it stops.
     verifies_as_pruned(&node.dir);
@@ -91,12 +76,12 @@ fn a_pruned_log_verifies_and_supports_backups_and_new_members() {
     // The record of the cluster's version has been pruned, but a forged version is still detected.
     let good = fs::read(backup.join("state")).unwrap();
     pose_as_older(&backup);
-    refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
+    assert_refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
     fs::write(backup.join("state"), good).unwrap();
     forge_token(&backup);
-    refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
+    assert_refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
 
-    let late = Node::serve(&joined(&node, "late"));
+    let late = Node::serve(&node.join("late"));
     node.json(&["cluster", "promote", "late"]);
     // The new node has rebuilt the old records from the Raft log, so it must prune them too.
     goes(&late, before);
@@ -109,7 +94,7 @@ fn a_pruned_log_verifies_and_supports_backups_and_new_members() {
 fn a_backup_right_after_a_second_pruning_verifies() {
     let node = furnished();
     for name in ["one", "two"] {
-        joined(&node, name);
+        node.join(name);
         node.json(&["cluster", "remove", name]);
         let before = node.json(&prune(&["--yes"]))["first_kept"]
             .as_u64()
@@ -131,7 +116,7 @@ fn a_backup_that_ends_before_the_pruned_records_is_left_whole() {
     let node = furnished();
     let backup = back_up(&node);
     for name in ["one", "two"] {
-        joined(&node, name);
+        node.join(name);
         node.json(&["cluster", "remove", name]);
     }
     let pruned = node.json(&prune(&["--yes"]));

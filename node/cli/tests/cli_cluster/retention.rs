@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use tollbook_audit::dir::segments;
 use tollbook_audit::payload::expired_before;
+use tollbook_kit::{assert_has, eventually};
 
 use crate::destinations::{Receiver, wait_until_exported};
-use crate::tools::fixture::{ClusterFixture, assert_has, eventually, tool};
+use crate::tools::fixture::{ClusterFixture, tool};
 
 const PRUNE: &str = "audit prune --before 2100-01-01 --yes";
 

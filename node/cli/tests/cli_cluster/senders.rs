@@ -3,12 +3,10 @@
 use base64ct::{Base64UrlUnpadded, Encoding as _};
 use serde_json::{Value, json};
 
+use tollbook_kit::{assert_has, eventually, http};
 use tollbook_upstream::jws::{JwsKey, sha256_hex};
 
-use crate::tools::fixture::{
-    ClusterFixture, assert_has, content, events, eventually, result, tool, whole,
-};
-use crate::web;
+use crate::tools::fixture::{ClusterFixture, content, events, result, tool, whole};
 
 const CALL: &str = r#"{"jsonrpc":"2.0", "id":1,"method":"tools/call","params":{"name":"a"}}"#;
 
@@ -29,7 +27,7 @@ fn await_rejection(office: &ClusterFixture, reason: &str) -> Value {
 
 fn published_keys(office: &ClusterFixture, node: usize) -> Vec<Value> {
     let url = office.nodes[node].address("data") + "/.well-known/jwks.json";
-    let all: Value = web::send("GET", &url, "", "").body.parse().unwrap();
+    let all: Value = http::send("GET", &url, "", "").body.parse().unwrap();
     assert!(!all.to_string().contains(r#""d""#));
     Vec::from_iter(
         all["keys"]
@@ -115,7 +113,7 @@ fn a_node_that_cannot_sign_forwards_nothing_unsigned() {
     office.nodes[0].kill();
     std::fs::remove_file(office.nodes[0].dir.join("keys/seal.key")).unwrap();
     server.lock().heard.clear();
-    office.nodes[0].serve();
+    office.nodes[0].restart();
     let answer = agent.at(&office.nodes[0]).send("POST", CALL);
     assert_has(&answer, "cannot create or decrypt the signing key");
     assert!(server.lock().heard.is_empty());

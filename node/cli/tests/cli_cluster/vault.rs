@@ -1,74 +1,30 @@
 //! The key-encryption key: lost, wrong, leaked, restored, and stored outside the node.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
-use std::sync::{Arc, Mutex};
+use std::process::Output;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::backups::{on_backup, refused};
-use crate::node::{Node, text, tollbook};
+use tollbook_kit::mock::{self, MockAction, MockUpstream, RESULT};
+use tollbook_kit::{Node, assert_refused, http, output_with, tollbook};
 
-const ANSWER: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[]}}"#;
+use crate::backups::on_backup;
+
 const ALLOW: &str = r#"{ "version": "1", "default": "allow" }"#;
 
-/// A server that records its requests.
-struct Server {
-    address: SocketAddr,
-    heard: Arc<Mutex<String>>,
-}
-
-impl Server {
-    fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let heard = Arc::new(Mutex::new(String::new()));
-        let keep = Arc::clone(&heard);
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                answer(stream.unwrap(), &keep);
-            }
-        });
-        Self { address, heard }
-    }
-}
-
-fn answer(mut stream: TcpStream, heard: &Mutex<String>) {
-    let (mut all, mut part) = (String::new(), [0; 4096]);
-    while !all.ends_with("}}") {
-        let read = stream.read(&mut part).unwrap();
-        if read == 0 {
-            return;
-        }
-        all.push_str(&text(&part[..read]));
-    }
-    heard.lock().unwrap().push_str(&all);
-    let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\n";
-    let length = ANSWER.len();
-    write!(stream, "{head}Content-Length: {length}\r\n\r\n{ANSWER}").unwrap();
+fn server() -> MockUpstream {
+    MockUpstream::spawn(|_| MockAction::SayAndClose(mock::response(200, "", RESULT).into()))
 }
 
 fn set(node: &Node, arguments: &[&str], value: &str) -> Output {
-    let mut child = tollbook()
-        .args(["credential", "set"])
-        .args(arguments)
-        .args(["--from", "-", "--dir"])
-        .arg(&node.dir)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut stdin = child.stdin.take().unwrap();
-    stdin.write_all(value.as_bytes()).unwrap();
-    drop(stdin);
-    child.wait_with_output().unwrap()
+    let mut command = tollbook();
+    command.args(["credential", "set"]).args(arguments);
+    command.args(["--from", "-", "--dir"]).arg(&node.dir);
+    output_with(&mut command, value.as_bytes())
 }
 
 /// Whether the grant's call reaches its server, which needs the credential.
@@ -78,20 +34,12 @@ fn call(grant: &Value, node: &Node) -> bool {
     let endpoint = server["endpoint"].as_str().unwrap().strip_prefix("http://");
     let (host, _) = endpoint.unwrap().split_once('/').unwrap();
     let body = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"x"}}"#;
-    let call = format!(
-        "POST /mcp/{} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\nauthorization: Bearer {}\r\n\
-         content-type: application/json\r\naccept: application/json, text/event-stream\r\n\
-         mcp-protocol-version: 2025-11-25\r\ncontent-length: {}\r\n\r\n{body}",
-        path.unwrap().1,
-        grant["token"].as_str().unwrap(),
-        body.len()
-    );
-    let mut stream = TcpStream::connect(host).unwrap();
-    stream.write_all(call.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
+    let url = format!("http://{host}/mcp/{}", path.unwrap().1);
+    let headers = http::mcp_headers(grant["token"].as_str().unwrap());
+    let headers = headers + "MCP-Protocol-Version: 2025-11-25\r\n";
+    let answer = http::read_to_end(http::begin("POST", &url, &headers, body));
     let (reached, refused) = (
-        answer.contains(ANSWER),
+        answer.contains(RESULT),
         answer.contains("is missing a credential"),
     );
     assert_ne!(reached, refused, "{answer}");
@@ -99,7 +47,7 @@ fn call(grant: &Value, node: &Node) -> bool {
 }
 
 /// Adds a server that needs a credential, and returns a grant for it.
-fn furnish(node: &Node, server: &Server) -> Value {
+fn furnish(node: &Node, server: &MockUpstream) -> Value {
     let file = node.dir.with_file_name("allow.json");
     fs::write(&file, ALLOW).unwrap();
     node.json(&["policy", "apply", "p", file.to_str().unwrap()]);
@@ -130,7 +78,7 @@ fn restore(backup: &Path, to: &Path, rest: &[&str]) -> Output {
 
 #[test]
 fn credentials_are_restored_by_either_key_and_named_without_one() {
-    let (node, server) = (Node::start(), Server::start());
+    let (node, server) = (Node::start(), server());
     let grant = furnish(&node, &server);
     assert!(set(&node, &["key"], "the-one-that-works").status.success());
     assert!(
@@ -167,7 +115,7 @@ fn credentials_are_restored_by_either_key_and_named_without_one() {
         &at("wrong"),
         &["--seal-key", other.to_str().unwrap()],
     );
-    refused(&wrong, 6, "TB-BACKUP");
+    assert_refused(&wrong, 6, "TB-BACKUP");
 
     let bare = restore(&backup, &at("bare"), &[]);
     let made: Value = serde_json::from_slice(&bare.stdout).unwrap();
@@ -183,9 +131,10 @@ fn credentials_are_restored_by_either_key_and_named_without_one() {
         let made = restore(&backup, &at(flag), &[flag, file.to_str().unwrap()]);
         assert!(made.status.success(), "{made:?}");
         let node = Node::serve(&at(flag));
-        server.heard.lock().unwrap().clear();
+        let before = server.heard().len();
         assert!(call(&grant, &node));
-        let heard = server.heard.lock().unwrap().clone();
+        let heard = server.heard().into_iter().skip(before);
+        let heard: String = heard.map(|request| request.head).collect();
         assert!(heard.contains("Bearer the-one-that-works"), "{heard}");
         let owner = node.json(&["owner", "show", "ann"]);
         assert_eq!(owner["credentials"][0]["name"], "key");
@@ -234,7 +183,7 @@ fn until(what: &str, holds: impl Fn() -> bool) {
 
 #[test]
 fn without_its_sealing_key_a_node_serves_what_needs_none() {
-    let (mut node, server) = (Node::start(), Server::start());
+    let (mut node, server) = (Node::start(), server());
     let grant = furnish(&node, &server);
     assert!(set(&node, &["key"], "v").status.success());
     let file = node.dir.join("keys/seal.key");
@@ -262,7 +211,7 @@ fn without_its_sealing_key_a_node_serves_what_needs_none() {
 
 #[test]
 fn after_a_leak_no_former_key_opens_anything() {
-    let (node, server) = (Node::start(), Server::start());
+    let (node, server) = (Node::start(), server());
     let grant = furnish(&node, &server);
     assert!(set(&node, &["key"], "v").status.success());
     let file = node.dir.join("keys/seal.key");
@@ -292,7 +241,7 @@ fn after_a_leak_no_former_key_opens_anything() {
             &node.dir.with_file_name("new"),
             &[flag, key.to_str().unwrap()],
         );
-        refused(&made, 6, "TB-BACKUP");
+        assert_refused(&made, 6, "TB-BACKUP");
     }
 }
 
@@ -313,7 +262,7 @@ fn an_external_command_can_wrap_the_key() {
     let runs = |mode| fs::set_permissions(&executable, fs::Permissions::from_mode(mode)).unwrap();
     runs(0o700);
     let configuration = format!("\n[seal]\nprogram = \"{}\"\n", executable.display());
-    let (node, server) = (Node::with(&configuration), Server::start());
+    let (node, server) = (Node::with(&configuration), server());
     let grant = furnish(&node, &server);
     fs::remove_file(node.dir.join("keys/seal.key")).unwrap();
     assert!(set(&node, &["key"], "v").status.success());

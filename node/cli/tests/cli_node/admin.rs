@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::node::{Node, policy};
+use tollbook_kit::{Node, policy};
 
 /// One request to the admin API and its expected error.
 struct Row {

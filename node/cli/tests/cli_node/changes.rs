@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::node::{Node, policy, text};
+use tollbook_kit::{Node, policy, text};
 
 /// Runs a command and returns its JSON output. `line` is split at spaces.
 fn changed(node: &Node, line: &str) -> Value {

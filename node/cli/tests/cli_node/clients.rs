@@ -7,7 +7,7 @@ use std::process::Output;
 
 use tempfile::TempDir;
 
-use crate::node::{Node, text, tollbook};
+use tollbook_kit::{Node, text, tollbook};
 
 const SECRET: &str = "key-of-the-issues-server";
 

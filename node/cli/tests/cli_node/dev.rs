@@ -1,16 +1,13 @@
 //! `tollbook dev --dir`, started more than once.
 
-use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
-use std::panic::{UnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::node::tollbook;
+use tollbook_kit::{Process, tollbook};
 
 /// Starts `tollbook dev`, runs one command, and stops it. Returns the endpoint, token and output.
 fn start(dir: &Path, command: &[&str]) -> (String, String, Value) {
@@ -31,30 +28,15 @@ fn ask(dir: &Path, command: &[&str]) -> Result<Value, String> {
     Ok(serde_json::from_slice(&output.stdout).unwrap())
 }
 
-fn while_running<T>(
-    dir: &Path,
-    flags: &[&str],
-    work: impl FnOnce() -> T + UnwindSafe,
-) -> (String, String, T) {
+fn while_running<T>(dir: &Path, flags: &[&str], work: impl FnOnce() -> T) -> (String, String, T) {
     let mut dev = tollbook();
     dev.args(["dev", "--dir"]).arg(dir).args(flags);
-    let mut child = dev
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let mut after = |word: &str| {
-        let found =
-            lines.find_map(|line| Some(line.unwrap().strip_prefix(word)?.trim().to_owned()));
-        found.unwrap()
-    };
-    let (endpoint, token) = (after("endpoint"), after("token"));
-    assert_eq!(after("Ctrl-C stops it"), ".");
-    let answer = catch_unwind(work);
-    kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
-    assert!(child.wait().unwrap().success());
-    (endpoint, token, answer.unwrap())
+    let mut dev = Process::spawn(dev.stderr(Stdio::null()));
+    let (endpoint, token) = (dev.after("endpoint"), dev.after("token"));
+    assert_eq!(dev.after("Ctrl-C stops it"), ".");
+    let answer = work();
+    assert!(dev.terminate().success());
+    (endpoint, token, answer)
 }
 
 #[test]

@@ -5,9 +5,8 @@ use std::io::Write as _;
 
 use tempfile::TempDir;
 
+use tollbook_kit::{Node, policy, text};
 use tollbook_policy::limits;
-
-use crate::node::{Node, policy, text};
 
 /// The size of the largest policy here.
 const HUNDRED_MEGABYTES: usize = 100 << 20;

@@ -2,76 +2,47 @@
 //! slow or faulty. The tests assert counts and results, not timings, since the machine may be busy.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::process::{Child, ChildStdout, Output, Stdio};
+use std::net::TcpListener;
+use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::node::{text, tollbook};
+use tollbook_kit::http::{self, Message};
+use tollbook_kit::mock::{self, MockAction, MockUpstream};
+use tollbook_kit::{Process, assert_refused, stderr, text, tollbook};
 
 const INTERVALS: &str = "95 % confidence intervals";
 
 /// A gateway in front of the sample server, started by `tollbook dev`.
 struct Dev {
-    child: Child,
     endpoint: String,
     token: String,
     sample: String,
-    _said: BufReader<ChildStdout>,
+    _process: Process,
 }
 
 impl Dev {
     fn start() -> Self {
-        let mut child = tollbook()
-            .arg("dev")
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut said = BufReader::new(child.stdout.take().unwrap());
-        let (mut endpoint, mut token, mut sample) = (String::new(), String::new(), String::new());
-        while token.is_empty() {
-            let mut line = String::new();
-            assert!(said.read_line(&mut line).unwrap() > 0, "it ended too early");
-            let after = |words: &str| Some(line.split_once(words)?.1.trim().to_owned());
-            sample = after("the sample server at ").unwrap_or(sample);
-            endpoint = after("endpoint ").unwrap_or(endpoint);
-            token = after("token ").unwrap_or(token);
-        }
-        let sample = sample.trim_end_matches('.').to_owned();
+        let mut process = Process::spawn(tollbook().arg("dev").stderr(Stdio::null()));
+        let banner = process.line();
+        let (_, sample) = banner.split_once("the sample server at ").unwrap();
         Self {
-            child,
-            endpoint,
-            token,
-            sample,
-            _said: said,
+            endpoint: process.after("endpoint "),
+            token: process.after("token "),
+            sample: sample.trim_end_matches('.').to_owned(),
+            _process: process,
         }
     }
 
     /// How many calls have reached the server.
     fn calls(&self) -> u64 {
         let address = self.sample.split('/').nth(2).unwrap();
-        let request =
-            format!("GET /counters HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        let mut stream = TcpStream::connect(address).unwrap();
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        let body = answer.split_once("\r\n\r\n").unwrap().1;
-        serde_json::from_str::<Value>(body).unwrap()["total"]
-            .as_u64()
-            .unwrap()
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
+        let counters = http::begin("GET", &format!("http://{address}/counters"), "", "");
+        let counters = Message::parse(&http::read_to_end(counters));
+        counters.json()["total"].as_u64().unwrap()
     }
 }
 
@@ -89,11 +60,8 @@ fn measured(arguments: &[&str], exit: i32) -> Value {
 /// Asserts that `load run` fails before measuring, with these codes. Returns its stderr.
 fn refused(arguments: &[&str], exit: i32, code: &str) -> String {
     let done = load(&[&["run"], arguments].concat());
-    let said = text(&done.stderr);
-    assert_eq!(done.status.code(), Some(exit), "{said}");
-    assert!(said.contains(&format!("error[{code}]: ")), "{said}");
-    assert!(done.stdout.is_empty(), "{done:?}");
-    said
+    assert_refused(&done, exit, code);
+    stderr(&done)
 }
 
 #[test]
@@ -201,79 +169,24 @@ fn a_gateway_is_compared_with_its_server_and_the_token_is_never_shown() {
     );
 }
 
-/// What a server does with a call.
-enum Act {
-    /// Closes the connection.
-    Close,
-    /// Responds with this status and body.
-    Say(&'static str, String),
-    /// Never responds.
-    Wait,
-}
-
 /// Starts a server of the newest MCP version. `act` gets each call's number, from 0, and its ID.
-fn serve(act: impl Fn(u64, &Value) -> Act + Send + Sync + 'static) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/mcp", listener.local_addr().unwrap());
-    let (act, calls) = (Arc::new(act), Arc::new(AtomicU64::new(0)));
-    std::thread::spawn(move || {
-        for stream in listener.incoming().map_while(Result::ok) {
-            let (act, calls) = (Arc::clone(&act), Arc::clone(&calls));
-            std::thread::spawn(move || talk(stream, &*act, &calls));
-        }
-    });
-    url
-}
-
-/// The next request: its first line and its message.
-fn request(reader: &mut BufReader<TcpStream>) -> Option<(String, Value)> {
-    let mut lines = Vec::new();
-    loop {
-        let mut line = String::new();
-        if reader.read_line(&mut line).ok()? == 0 {
-            return None;
-        }
-        if line.trim().is_empty() {
-            break;
-        }
-        lines.push(line.to_ascii_lowercase());
-    }
-    let length = lines
-        .iter()
-        .find_map(|line| line.strip_prefix("content-length:"));
-    let mut body = vec![0; length.map_or(Some(0), |text| text.trim().parse().ok())?];
-    reader.read_exact(&mut body).ok()?;
-    let message = serde_json::from_slice(&body).unwrap_or_default();
-    Some((lines.swap_remove(0), message))
-}
-
-/// Answers requests on one connection until it ends.
-fn talk(stream: TcpStream, act: &dyn Fn(u64, &Value) -> Act, calls: &AtomicU64) -> Option<()> {
-    let mut reader = BufReader::new(stream);
-    loop {
-        let (_, message) = request(&mut reader)?;
+fn serve(act: impl Fn(u64, &Value) -> MockAction + Send + Sync + 'static) -> String {
+    let calls = AtomicU64::new(0);
+    let server = MockUpstream::spawn(move |request| {
+        let message = request.json();
         let id = &message["id"];
-        let act = if message["method"] == "tools/call" {
-            act(calls.fetch_add(1, Ordering::SeqCst), id)
-        } else {
-            let look = json!({ "name": "look", "annotations": { "readOnlyHint": true } });
-            answer(id, &json!({ "resultType": "complete", "tools": [look] }))
-        };
-        let (status, body) = match act {
-            Act::Close => return None,
-            Act::Say(status, body) => (status, body),
-            // Block until the client disconnects.
-            Act::Wait => return reader.read_exact(&mut [0]).ok(),
-        };
-        let head = "Content-Type: application/json\r\nContent-Length";
-        let answer = format!("HTTP/1.1 {status}\r\n{head}: {}\r\n\r\n{body}", body.len());
-        reader.get_mut().write_all(answer.as_bytes()).ok()?;
-    }
+        if message["method"] == "tools/call" {
+            return act(calls.fetch_add(1, Ordering::SeqCst), id);
+        }
+        let look = json!({ "name": "look", "annotations": { "readOnlyHint": true } });
+        answer(id, &json!({ "resultType": "complete", "tools": [look] }))
+    });
+    server.url() + "/mcp"
 }
 
-fn answer(id: &Value, result: &Value) -> Act {
+fn answer(id: &Value, result: &Value) -> MockAction {
     let message = json!({ "jsonrpc": "2.0", "id": id, "result": result });
-    Act::Say("200 OK", message.to_string())
+    mock::reply("200 OK", "", &message.to_string())
 }
 
 #[test]
@@ -286,7 +199,7 @@ fn a_down_slow_or_failing_server_is_reported_before_measuring() {
     let said = refused(&[&closed], 1, "TB-LOAD-CONNECT");
     assert!(said.contains("start the server"), "{said}");
 
-    let mute = serve(|_, _| Act::Wait);
+    let mute = serve(|_, _| MockAction::Mute);
     refused(&[&mute, "--timeout", "300ms"], 1, "TB-LOAD-TIMEOUT");
 
     let failing = serve(|_, id| {
@@ -312,17 +225,8 @@ fn a_down_slow_or_failing_server_is_reported_before_measuring() {
 #[test]
 fn a_non_mcp_server_and_a_missing_token_get_different_errors() {
     let page = |status: &'static str| {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/", listener.local_addr().unwrap());
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().map_while(Result::ok) {
-                drop(stream.read(&mut [0; 4096]));
-                let head = "Connection: close\r\nContent-Length: 6";
-                let answer = format!("HTTP/1.1 {status}\r\n{head}\r\n\r\n<html>");
-                drop(stream.write_all(answer.as_bytes()));
-            }
-        });
-        url
+        let head = "Connection: close\r\nContent-Length: 6";
+        mock::serve(move |_| format!("HTTP/1.1 {status}\r\n{head}\r\n\r\n<html>")) + "/"
     };
     let said = refused(&[&page("404 Not Found")], 1, "TB-LOAD-ANSWER");
     assert!(said.contains("404"), "{said}");
@@ -334,11 +238,11 @@ fn a_non_mcp_server_and_a_missing_token_get_different_errors() {
 fn each_wrong_or_lost_response_is_counted_by_kind() {
     // Call 0 is the check before the run.
     let url = serve(|call, id| match call % 10 {
-        3 => Act::Close,
+        3 => MockAction::Close,
         4 => answer(&json!(7), &json!({})),
-        5 => Act::Say("503 Service Unavailable", "too busy".to_owned()),
-        6 => Act::Say("200 OK", "{".to_owned()),
-        7 => Act::Wait,
+        5 => mock::reply("503 Service Unavailable", "", "too busy"),
+        6 => mock::reply("200 OK", "", "{"),
+        7 => MockAction::Mute,
         _ => answer(id, &json!({ "content": [] })),
     });
     let report = measured(
@@ -367,7 +271,7 @@ fn each_wrong_or_lost_response_is_counted_by_kind() {
 fn calls_that_no_connection_was_free_for_are_not_forgotten() {
     let url = serve(|call, id| match call {
         0 => answer(id, &json!({})),
-        _ => Act::Wait,
+        _ => MockAction::Mute,
     });
     let one = [
         "--connections",
@@ -433,51 +337,40 @@ fn invalid_arguments_are_rejected() {
 /// Uses a server of an older MCP version, which responds with SSE streams.
 #[test]
 fn each_session_that_is_begun_is_ended_and_streams_are_read_to_their_answer() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/mcp", listener.local_addr().unwrap());
     let sessions = Arc::new([const { AtomicU64::new(0) }; 2]);
     let counted = Arc::clone(&sessions);
-    let serve = move |stream: TcpStream, [begun, ended]: &[AtomicU64; 2]| -> Option<()> {
-        let mut reader = BufReader::new(stream);
-        loop {
-            let (line, message) = request(&mut reader)?;
-            let say = |result: Value| {
-                let answer = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
-                let news = r#"{"jsonrpc":"2.0","method":"notifications/progress"}"#;
-                let events = format!("id: 1\ndata: \n\ndata: {news}\n\ndata: {answer}\n\n");
-                let session = 7;
-                format!(
-                    "200 OK\r\nMcp-Session-Id: {session}\r\nContent-Type: text/event-stream\r\n\
-                     Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{events}\r\n0\r\n\r\n",
-                    events.len()
-                )
-            };
-            let answer = match message["method"].as_str() {
-                _ if line.starts_with("delete") => {
-                    ended.fetch_add(1, Ordering::SeqCst);
-                    "204 No Content\r\n\r\n".to_owned()
-                }
-                _ if message["params"]["_meta"].is_object() => {
-                    "400 Bad Request\r\nContent-Length: 0\r\n\r\n".to_owned()
-                }
-                Some("initialize") => {
-                    begun.fetch_add(1, Ordering::SeqCst);
-                    say(json!({ "protocolVersion": "2025-06-18" }))
-                }
-                Some("tools/list") => say(json!({ "tools": [] })),
-                Some("tools/call") => say(json!({ "content": [] })),
-                _ => "202 Accepted\r\nContent-Length: 0\r\n\r\n".to_owned(),
-            };
-            let answer = format!("HTTP/1.1 {answer}");
-            reader.get_mut().write_all(answer.as_bytes()).ok()?;
-        }
-    };
-    std::thread::spawn(move || {
-        for stream in listener.incoming().map_while(Result::ok) {
-            let sessions = Arc::clone(&sessions);
-            std::thread::spawn(move || serve(stream, &sessions));
-        }
+    let server = MockUpstream::spawn(move |request| {
+        let ([begun, ended], message) = (&*sessions, request.json());
+        let say = |result: Value| {
+            let answer = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
+            let news = r#"{"jsonrpc":"2.0","method":"notifications/progress"}"#;
+            let events = format!("id: 1\ndata: \n\ndata: {news}\n\ndata: {answer}\n\n");
+            let session = 7;
+            format!(
+                "200 OK\r\nMcp-Session-Id: {session}\r\nContent-Type: text/event-stream\r\n\
+                 Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{events}\r\n0\r\n\r\n",
+                events.len()
+            )
+        };
+        let answer = match message["method"].as_str() {
+            _ if request.head.starts_with("DELETE") => {
+                ended.fetch_add(1, Ordering::SeqCst);
+                "204 No Content\r\n\r\n".to_owned()
+            }
+            _ if message["params"]["_meta"].is_object() => {
+                "400 Bad Request\r\nContent-Length: 0\r\n\r\n".to_owned()
+            }
+            Some("initialize") => {
+                begun.fetch_add(1, Ordering::SeqCst);
+                say(json!({ "protocolVersion": "2025-06-18" }))
+            }
+            Some("tools/list") => say(json!({ "tools": [] })),
+            Some("tools/call") => say(json!({ "content": [] })),
+            _ => "202 Accepted\r\nContent-Length: 0\r\n\r\n".to_owned(),
+        };
+        MockAction::Say(format!("HTTP/1.1 {answer}").into())
     });
+    let url = server.url() + "/mcp";
     for more in [&["--connections", "3"][..], &["--new-connections"]] {
         let one = [&[url.as_str(), "--rate", "40", "--for", "1s"], more].concat();
         let report = measured(&one, 0);

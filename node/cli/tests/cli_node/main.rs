@@ -7,8 +7,6 @@
 )]
 
 mod admin;
-#[path = "../binary/mod.rs"]
-mod binary;
 #[cfg(test)]
 mod changes;
 #[cfg(test)]
@@ -22,7 +20,6 @@ mod hostile;
 mod load;
 #[cfg(test)]
 mod misconfiguration;
-mod node;
 #[cfg(test)]
 mod stdio_servers;
 #[cfg(test)]
@@ -35,9 +32,10 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
-use node::{Node, policy, text, tollbook};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use tollbook_kit::{Node, policy, text, tollbook};
 
 /// Asserts that the history of `refunds` lists these revisions, with the active one last.
 fn history_is(node: &Node, applied: &[&Value]) {

@@ -1,13 +1,11 @@
 //! Misconfigured proxies and clients. In each case the client gets an explanation, and the process
 //! log names the setting to change.
 
-use std::io::{BufRead as _, Read as _, Write as _};
-use std::net::TcpStream;
-
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::node::Node;
+use tollbook_kit::{Node, http};
+
 use crate::tls::certify;
 
 /// Where clients connect, as `HOST:PORT`.
@@ -15,26 +13,6 @@ fn address(node: &Node) -> String {
     let added = node.json(&["server", "add", "any", "--url", "http://127.0.0.1:9/"]);
     let endpoint = added["endpoint"].as_str().unwrap();
     endpoint.split('/').nth(2).unwrap().to_owned()
-}
-
-/// Reads the process log up to the first line that contains `words`, and returns that line.
-fn said(node: &mut Node, words: &str) -> String {
-    let mut line = String::new();
-    while !line.contains(words) {
-        line.clear();
-        let read = node.stderr.read_line(&mut line).unwrap();
-        assert!(read > 0, "it ended before it said `{words}`");
-    }
-    line
-}
-
-/// Sends raw bytes and returns the response.
-fn answer(address: &str, request: &str) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).unwrap();
-    String::from_utf8_lossy(&answer).into_owned()
 }
 
 #[test]
@@ -78,9 +56,9 @@ fn a_misconfigured_proxy_or_client_is_told_what_to_change() {
         ),
         ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_owned(), "", "HTTP/2"),
     ] {
-        let answer = answer(&address, &request);
+        let answer = http::exchange(&address, &request);
         assert!(answer.contains(told), "{answer}");
-        let line = said(&mut node, noted);
+        let line = node.next_log_line(noted);
         assert!(line.contains("WARN"), "{line}");
     }
 }
@@ -99,10 +77,10 @@ fn plain_http_on_a_port_with_tls_is_told_so() {
         "POST / HTTP/1.1\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let answer = answer(&address(&node), &request);
+    let answer = http::exchange(&address(&node), &request);
     assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
     assert!(answer.contains("`https://`"), "{answer}");
-    said(&mut node, "plain HTTP");
+    node.next_log_line("plain HTTP");
 }
 
 /// The signals for a closed terminal and for log rotation must not stop the node.
@@ -111,9 +89,9 @@ fn sighup_and_sigusr1_do_not_stop_the_node() {
     let mut node = Node::start();
     let address = address(&node);
     for (signal, name) in [(Signal::HUP, "SIGHUP"), (Signal::USR1, "SIGUSR1")] {
-        kill_process(Pid::from_child(&node.child), signal).unwrap();
-        said(&mut node, name);
-        assert!(answer(&address, "GET /readyz HTTP/1.0\r\n\r\n").contains("ready\n"));
+        kill_process(node.pid(), signal).unwrap();
+        node.next_log_line(name);
+        assert!(http::exchange(&address, "GET /readyz HTTP/1.0\r\n\r\n").contains("ready\n"));
     }
     node.stop();
 }

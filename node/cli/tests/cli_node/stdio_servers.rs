@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::node::{Node, tollbook};
+use tollbook_kit::{Node, binary, tollbook};
 
 /// The polling interval, and the number of polls before giving up.
 const LOOK: Duration = Duration::from_millis(20);
@@ -318,7 +318,7 @@ fn where_the_nodes_directory_cannot_be_hidden_it_cannot_be_read_either() {
     };
     let script = "cat $0/other $0/inner/key $0/outer/key";
     let mut outer = tollbook();
-    outer.args(sandbox("outer")).arg(crate::binary::path());
+    outer.args(sandbox("outer")).arg(binary());
     outer
         .args(sandbox("inner"))
         .args(["sh", "-c", script])
@@ -402,7 +402,7 @@ fn a_stdio_server_that_fills_the_audit_logs_disk_is_killed() {
     let ended = std::process::Command::new("unshare")
         .args(["--map-root-user", "--mount", "sh", "-c", &script])
         .arg(space.path())
-        .arg(crate::binary::path())
+        .arg(binary())
         .output()
         .unwrap();
     let said = String::from_utf8(ended.stderr).unwrap();
@@ -479,8 +479,7 @@ fn a_credential_of_several_lines_reaches_a_stdio_server_and_not_the_process_log(
     );
     client.leave();
     node = gateway.node;
-    let mut said = node.stderr.by_ref().lines().map(Result::unwrap);
-    let ended = said.find(|line| line.contains("2 lines")).unwrap();
+    let ended = node.next_log_line("2 lines");
     assert!(ended.contains("2 lines: *** |   ***"), "{ended}");
 }
 

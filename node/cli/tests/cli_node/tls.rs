@@ -5,7 +5,8 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use crate::node::{Node, text, tollbook};
+use tollbook_kit::{Node, text, tollbook};
+
 use crate::stdio_servers::Gateway;
 
 /// A certificate for this machine in `gate.pem`, its key in `gate.key`, and a copy for clients.

@@ -1,36 +1,33 @@
 //! Tests of the witness's HTTP protocol, C2SP `tlog-witness`.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::node::{Node, text, tollbook};
+use tollbook_kit::http::{self, Message};
+use tollbook_kit::{Node, Process, binary, text, tollbook};
 
 /// A witness process, killed on drop.
 struct Witness {
-    child: Child,
+    _process: Process,
     address: String,
 }
 
 impl Witness {
     fn start(dir: &Path, trust: &Path) -> Self {
-        let mut child = tollbook()
+        let mut command = tollbook();
+        command
             .args(["audit", "witness", "--listen", "127.0.0.1:0", "--trust"])
             .arg(trust)
-            .args(["--key", "witness.key", "--kept", "witnessed.note"])
-            .current_dir(dir)
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        let stdout = child.stdout.take().unwrap();
-        BufReader::new(stdout).read_line(&mut line).unwrap();
-        let address = line.trim_end().strip_prefix("http://").unwrap().to_owned();
-        Self { child, address }
+            .args(["--key", "witness.key", "--kept", "witnessed.note"]);
+        let mut process = Process::spawn(command.current_dir(dir));
+        let address = process.line().strip_prefix("http://").unwrap().to_owned();
+        Self {
+            _process: process,
+            address,
+        }
     }
 
     /// Posts to `/add-checkpoint` and returns the status and body.
@@ -48,29 +45,17 @@ impl Witness {
     }
 
     fn send(&self, line: &str, body: &str) -> (u16, String) {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
         let head = format!("{line} HTTP/1.1\r\nHost: w\r\nConnection: close\r\n");
         let length = body.len();
-        write!(stream, "{head}Content-Length: {length}\r\n\r\n{body}").unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        (status, body.to_owned())
-    }
-}
-
-impl Drop for Witness {
-    fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
+        let request = format!("{head}Content-Length: {length}\r\n\r\n{body}");
+        let response = Message::parse(&http::exchange(&self.address, request));
+        (response.status(), response.body)
     }
 }
 
 /// A command for `tollbook-verify`, which is next to the `tollbook` binary.
 fn verifier() -> Command {
-    let executable = crate::binary::path();
-    Command::new(executable.with_file_name("tollbook-verify"))
+    Command::new(binary().with_file_name("tollbook-verify"))
 }
 
 #[test]

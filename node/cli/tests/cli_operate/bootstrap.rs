@@ -4,7 +4,9 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::machine::{Machine, SECRET, assert_has, free_ports, ran};
+use tollbook_kit::{assert_has, code, output_of, stderr, stdout};
+
+use crate::machine::{Machine, SECRET, free_ports};
 
 fn members(machine: &Machine) -> Vec<(String, u64)> {
     let status = machine.json("cluster status");
@@ -44,11 +46,11 @@ fn a_lost_first_node_starts_no_second_cluster_and_needs_a_join_token() {
     third.start();
     first.await_log("has already admitted the 3 nodes");
     // Removing a node does not let the secret admit it again, since the removed node knows it.
-    assert_eq!(third.run("cluster remove n0").code, 0);
+    assert_eq!(code(&third.run("cluster remove n0")), 0);
     third.await_healthy();
     first.spawn(|_| ());
     first.await_log("has already admitted the 3 nodes");
-    first.write("join-token", third.run("cluster token").stdout);
+    first.write("join-token", stdout(&third.run("cluster token")));
     first.await_healthy();
     assert_eq!(first.json("status")["origin"], origin);
     assert_eq!(members(first)[0], ("n0".to_owned(), 4));
@@ -64,7 +66,7 @@ fn only_a_listed_node_with_the_secret_is_admitted() {
     first.await_log("the cluster secret, or the first entry of `bootstrap.nodes`, differs");
     assert!(!first.dir().join("tollbook.toml").exists());
     assert_has(
-        &first.run("status").stderr,
+        &stderr(&first.run("status")),
         "has not joined its cluster yet",
     );
     stranger.stop();
@@ -89,13 +91,13 @@ fn only_a_listed_node_with_the_secret_is_admitted() {
 fn a_weak_secret_and_an_unlisted_name_are_refused_at_once() {
     let ports = free_ports(2);
     let weak = Machine::member(0, &ports, "password");
-    let refused = ran(&mut weak.serve());
-    assert_eq!(refused.code, 2);
-    assert_has(&refused.stderr, "fewer than 32 characters");
+    let refused = output_of(&mut weak.serve());
+    assert_eq!(code(&refused), 2);
+    assert_has(&stderr(&refused), "fewer than 32 characters");
     let unnamed = Machine::member(0, &ports, SECRET);
-    let refused = ran(unnamed.serve().env("TOLLBOOK_NODE_NAME", "other"));
+    let refused = output_of(unnamed.serve().env("TOLLBOOK_NODE_NAME", "other"));
     assert_has(
-        &refused.stderr,
+        &stderr(&refused),
         "error[TB-NODE-BOOTSTRAP]: `bootstrap.nodes` does not list `other`",
     );
     assert!(!weak.dir().exists() && !unnamed.dir().exists());

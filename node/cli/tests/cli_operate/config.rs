@@ -8,8 +8,9 @@ use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 
 use tollbook_control::config::KEYS;
+use tollbook_kit::{assert_has, code, output_of, retry, stderr, stdout};
 
-use crate::machine::{Machine, assert_has, eventually, ran, tollbook};
+use crate::machine::{Machine, tollbook};
 
 fn setting(machine: &Machine, key: &str) -> Value {
     let all = machine.json("config show");
@@ -71,7 +72,7 @@ fn a_reload_takes_effect_without_a_restart() {
 
     machine.configure("");
     kill_process(machine.pid(), Signal::HUP).unwrap();
-    eventually(|| {
+    retry(|| {
         (!machine.allows_host("mcp.example"))
             .then_some(())
             .ok_or_else(|| machine.log())
@@ -82,7 +83,7 @@ fn a_reload_takes_effect_without_a_restart() {
 fn a_reload_applies_everything_or_nothing() {
     let machine = Machine::serving("");
     let good = "[http]\nallowed_hosts = [\"mcp.example\"]\n";
-    for (rest, code, part) in [
+    for (rest, error, part) in [
         (
             "[log]\nlevel = \"warning\"\n",
             "TB-CONFIG-VALUE",
@@ -111,18 +112,18 @@ fn a_reload_applies_everything_or_nothing() {
     ] {
         machine.configure(&format!("{good}{rest}"));
         let refused = machine.run("config reload");
-        assert_eq!(refused.code, 2, "{refused:?}");
+        assert_eq!(code(&refused), 2, "{refused:?}");
         assert_has(
-            &refused.stderr,
-            &format!("error[{code}]: nothing was reloaded"),
+            &stderr(&refused),
+            &format!("error[{error}]: nothing was reloaded"),
         );
-        assert_has(&refused.stderr, part);
+        assert_has(&stderr(&refused), part);
         assert!(!machine.allows_host("mcp.example"));
     }
     machine.configure("[log]\nlevle = \"debug\"\n");
     kill_process(machine.pid(), Signal::HUP).unwrap();
     machine.await_log("site.toml:6: unknown key `levle`; did you mean `level`?");
-    assert_eq!(machine.run("status").code, 0);
+    assert_eq!(code(&machine.run("status")), 0);
 }
 
 #[test]
@@ -177,13 +178,15 @@ fn check_needs_no_data_directory_and_names_the_line() {
             "`seal.key` cannot be `…`",
         ),
     ];
-    for (content, code, part) in cases {
+    for (content, exit, part) in cases {
         let file = machine.write("file.toml", content);
-        let checked = ran(tollbook()
-            .env_remove("TOLLBOOK_DIR")
-            .args(["config", "check", "--config", &file]));
-        assert_eq!(checked.code, code, "{checked:?}");
-        assert_has(&(checked.stdout + &checked.stderr), part);
+        let checked = output_of(
+            tollbook()
+                .env_remove("TOLLBOOK_DIR")
+                .args(["config", "check", "--config", &file]),
+        );
+        assert_eq!(code(&checked), exit, "{checked:?}");
+        assert_has(&(stdout(&checked) + &stderr(&checked)), part);
     }
 }
 

@@ -11,18 +11,19 @@ use flate2::read::GzDecoder;
 use rustix::process::{Resource, Rlimit, prlimit};
 
 use tollbook_base::clock::Clock;
+use tollbook_kit::{assert_has, code, output_of, retry, stdout};
 
 use crate::certificates::Ca;
-use crate::machine::{Machine, assert_has, eventually, ran};
+use crate::machine::Machine;
 
 /// Waits until `doctor` reports findings that contain `parts`, all of them from `check`.
 #[track_caller]
 fn assert_finds(machine: &Machine, check: &str, parts: &[&str]) {
-    eventually(|| {
+    retry(|| {
         let found = machine.run("doctor");
         let is_of_check = |line: &str| line.contains(&format!("[{check}]: "));
-        let is_named = parts.iter().all(|part| found.stdout.contains(part));
-        let is_right = found.code == 3 && is_named && found.stdout.lines().all(is_of_check);
+        let is_named = parts.iter().all(|part| stdout(&found).contains(part));
+        let is_right = code(&found) == 3 && is_named && stdout(&found).lines().all(is_of_check);
         is_right
             .then_some(())
             .ok_or_else(|| format!("{check} {parts:?}: {found:?}"))
@@ -32,9 +33,9 @@ fn assert_finds(machine: &Machine, check: &str, parts: &[&str]) {
 
 #[track_caller]
 fn assert_clean(machine: &Machine) {
-    eventually(|| {
+    retry(|| {
         let found = machine.run("doctor");
-        let is_clean = (found.code, &*found.stdout) == (0, "no problems found\n");
+        let is_clean = (code(&found), &*stdout(&found)) == (0, "no problems found\n");
         is_clean.then_some(()).ok_or_else(|| format!("{found:?}"))
     });
 }
@@ -43,8 +44,9 @@ fn assert_clean(machine: &Machine) {
 fn start_with_fault(machine: &mut Machine, fault: &str) {
     let source = machine.write("faults.c", include_str!("data/faults.c"));
     let library = machine.path("faults.so");
-    let compiled = ran(Command::new("cc").args(["-shared", "-fPIC", "-o", &library, &source]));
-    assert_eq!(compiled.code, 0, "{compiled:?}");
+    let compiled =
+        output_of(Command::new("cc").args(["-shared", "-fPIC", "-o", &library, &source]));
+    assert_eq!(code(&compiled), 0, "{compiled:?}");
     machine.start_with(|serve| _ = serve.env("LD_PRELOAD", library).env("PLANTED_FAULT", fault));
 }
 
@@ -59,13 +61,13 @@ fn faults_of_a_cluster() {
     let [first, _, third] = &mut nodes[..] else {
         panic!("three nodes");
     };
-    assert_has(&first.run("status").stdout, "status       healthy");
+    assert_has(&stdout(&first.run("status")), "status       healthy");
     third.kill();
     assert_finds(first, "peers", &["node `n2` does not answer; start it"]);
     let status = first.run("status");
-    assert_eq!(status.code, 3);
-    assert_has(&status.stdout, "status       degraded");
-    assert_eq!(third.run("status").code, 1);
+    assert_eq!(code(&status), 3);
+    assert_has(&stdout(&status), "status       degraded");
+    assert_eq!(code(&third.run("status")), 1);
 
     third.configure("[limits]\nbody_bytes = \"1MiB\"\n");
     third.start();
@@ -74,7 +76,7 @@ fn faults_of_a_cluster() {
         "settings",
         &["`limits.body_bytes` differs", "\"1MiB\" on `n2`"],
     );
-    assert_has(&first.run("status").stdout, "warning[settings]");
+    assert_has(&stdout(&first.run("status")), "warning[settings]");
 
     third.configure("");
     start_with_fault(third, "clock_ahead");
@@ -83,9 +85,9 @@ fn faults_of_a_cluster() {
         "clock",
         &["the clock of node `n2`", "ahead of", "NTP"],
     );
-    assert_eq!(third.run("cluster drain").code, 0);
+    assert_eq!(code(&third.run("cluster drain")), 0);
     assert_has(
-        &first.run("doctor").stdout,
+        &stdout(&first.run("doctor")),
         "error[readiness]: node `n2` is not ready (`draining`)",
     );
 }
@@ -108,7 +110,7 @@ fn faults_of_configuration_and_files() {
     assert_finds(&machine, "file_modes", &["log.key", "chmod go="]);
     // A stopped node is a finding, and its directory is still checked.
     machine.stop();
-    let found = machine.run("doctor").stdout;
+    let found = stdout(&machine.run("doctor"));
     assert_has(&found, "error[node]: the node in");
     assert_has(&found, "error[file_modes]");
 }
@@ -123,7 +125,7 @@ fn faults_of_certificates() {
         "certificate",
         &["expired on", "renewed certificate"],
     );
-    assert_eq!(machine.run("status").code, 3);
+    assert_eq!(code(&machine.run("status")), 3);
     ca.issue(&["a.example"], 5).install(&machine, "tls");
     assert_finds(
         &machine,
@@ -271,7 +273,7 @@ fn the_bundle_has_reports_and_no_secret() {
     // A client sends its token as the host name, so the process log quotes it.
     ca.request(&machine, "a.example", token).unwrap();
     let bundle = machine.path("support.tar.gz");
-    assert_eq!(machine.run(&format!("doctor --bundle {bundle}")).code, 3);
+    assert_eq!(code(&machine.run(&format!("doctor --bundle {bundle}"))), 3);
 
     let mut archive = tar::Archive::new(GzDecoder::new(File::open(&bundle).unwrap()));
     let mut all = String::new();

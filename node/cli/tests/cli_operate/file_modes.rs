@@ -4,11 +4,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use crate::machine::{Machine, assert_has, ran};
+use tollbook_kit::{assert_has, code, output_of, stderr};
+
+use crate::machine::Machine;
 
 fn chmod(change: &str, path: &str) {
     assert_eq!(
-        ran(Command::new("chmod").args(["-R", change, path])).code,
+        code(&output_of(Command::new("chmod").args(["-R", change, path]))),
         0
     );
 }
@@ -30,16 +32,19 @@ fn a_node_removes_group_access_but_refuses_keys_that_every_user_can_read() {
 
     chmod("ug+rwX", &machine.path("data"));
     let unconfirmed = machine.run("recover --from-survivor");
-    assert_has(&unconfirmed.stderr, "type the log ID");
+    assert_has(&stderr(&unconfirmed), "type the log ID");
 
     chmod("644", &machine.path("data/keys/log.key"));
-    assert_has(&ran(&mut machine.serve()).stderr, "error[TB-DIR-MODE]");
+    assert_has(
+        &stderr(&output_of(&mut machine.serve())),
+        "error[TB-DIR-MODE]",
+    );
 }
 
 #[test]
 fn a_supplied_seal_key_may_be_readable_by_its_group_only() {
     let mut machine = Machine::serving("");
-    assert_eq!(machine.run("seal recovery-key").code, 0);
+    assert_eq!(code(&machine.run("seal recovery-key")), 0);
     machine.stop();
     let key = machine.path("seal.key");
     fs::rename(machine.path("data/keys/seal.key"), &key).unwrap();

@@ -4,71 +4,32 @@
     reason = "a test's files and waits need no durability or node clock"
 )]
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
+
+use tollbook_kit::{Node, code, output_of, retry, stdout};
 
 pub(crate) const SECRET: &str = "0123456789abcdef0123456789abcdef-cluster";
 
 pub(crate) struct Machine {
+    node: Node,
     home: TempDir,
     /// The start of its configuration file.
     fixed: String,
-    child: Option<Child>,
-}
-
-/// The result of a finished command.
-#[derive(Debug)]
-pub(crate) struct FinishedCommand {
-    pub(crate) code: i32,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
-}
-
-#[track_caller]
-pub(crate) fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no `{part}` in: {text}");
-}
-
-/// Retries until `attempt` succeeds. Panics with its last error after 60 seconds.
-#[track_caller]
-pub(crate) fn eventually(mut attempt: impl FnMut() -> Result<(), String>) {
-    let began = Instant::now();
-    while let Err(why) = attempt() {
-        assert!(began.elapsed() < Duration::from_secs(60), "{why}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 /// The binary, with no node named by the environment or by an installed package.
 pub(crate) fn tollbook() -> Command {
-    let mut command = Command::new(crate::binary::path());
-    for name in [
-        "TOLLBOOK_ADDR",
-        "TOLLBOOK_CONFIG",
-        "TOLLBOOK_TOKEN_FILE",
-        "TOLLBOOK_CA_FILE",
-    ] {
-        command.env_remove(name);
-    }
-    command.env("TOLLBOOK_DIR", "").stdin(Stdio::null());
+    let mut command = tollbook_kit::tollbook();
+    command.env("TOLLBOOK_DIR", "");
     command
-}
-
-pub(crate) fn ran(command: &mut Command) -> FinishedCommand {
-    let output = command.output().unwrap();
-    FinishedCommand {
-        code: output.status.code().unwrap(),
-        stdout: String::from_utf8(output.stdout).unwrap(),
-        stderr: String::from_utf8(output.stderr).unwrap(),
-    }
 }
 
 /// `count` UDP ports that were free a moment ago.
@@ -85,10 +46,11 @@ pub(crate) fn free_ports(count: usize) -> Vec<u16> {
 impl Machine {
     fn with_peer_port(port: u16) -> Self {
         let listen = "[listen]\ndata = \"127.0.0.1:0\"\nadmin = \"127.0.0.1:0\"\n";
+        let home = TempDir::new().unwrap();
         Self {
-            home: TempDir::new().unwrap(),
+            node: Node::at(home.path().join("data")),
+            home,
             fixed: format!("{listen}peer = \"127.0.0.1:{port}\"\n"),
-            child: None,
         }
     }
 
@@ -136,7 +98,7 @@ impl Machine {
     }
 
     pub(crate) fn dir(&self) -> PathBuf {
-        self.home.path().join("data")
+        self.node.dir.clone()
     }
 
     /// Writes a file, and returns its path.
@@ -151,24 +113,17 @@ impl Machine {
     }
 
     pub(crate) fn serve(&self) -> Command {
-        let mut command = tollbook();
-        command.args([
-            "serve",
-            "--init",
-            "--config",
-            &self.path("site.toml"),
-            "--dir",
-        ]);
-        command.arg(self.dir());
+        let mut command = self.node.serve_command();
+        command.args(["--init", "--config", &self.path("site.toml")]);
+        command.env("TOLLBOOK_DIR", "");
         command
     }
 
     /// Starts the process with an empty process log, and does not wait for it.
     pub(crate) fn spawn(&mut self, prepare: impl FnOnce(&mut Command)) {
-        self.kill();
         let mut command = self.serve();
-        prepare(command.stderr(File::create(self.path("log")).unwrap()));
-        self.child = Some(command.spawn().unwrap());
+        prepare(&mut command);
+        self.node.spawn(&mut command);
     }
 
     pub(crate) fn start(&mut self) {
@@ -181,12 +136,12 @@ impl Machine {
     }
 
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.path("log")).unwrap()
+        self.node.latest_log()
     }
 
     #[track_caller]
     pub(crate) fn await_log(&self, part: &str) {
-        eventually(|| {
+        retry(|| {
             let log = self.log();
             assert!(!log.contains("error[TB-"), "{log}");
             log.contains(part)
@@ -197,51 +152,46 @@ impl Machine {
 
     #[track_caller]
     pub(crate) fn await_healthy(&self) {
-        eventually(|| {
+        retry(|| {
             let status = self.run("status");
-            (status.code == 0)
+            (code(&status) == 0)
                 .then_some(())
                 .ok_or_else(|| format!("{status:?}\n{}", self.log()))
         });
     }
 
     pub(crate) fn pid(&self) -> Pid {
-        Pid::from_child(self.child.as_ref().unwrap())
+        self.node.pid()
     }
 
     /// Stops the node gracefully.
     pub(crate) fn stop(&mut self) {
-        kill_process(self.pid(), Signal::TERM).unwrap();
-        let status = self.child.take().unwrap().wait().unwrap();
-        assert!(status.success(), "{status}: {}", self.log());
+        self.node.terminate();
     }
 
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            drop(child.kill());
-            drop(child.wait());
-        }
+        self.node.kill();
     }
 
     /// Runs a command against this node. Its arguments are separated by spaces.
-    pub(crate) fn run(&self, arguments: &str) -> FinishedCommand {
-        ran(tollbook()
-            .args(arguments.split(' '))
-            .arg("--dir")
-            .arg(self.dir()))
+    pub(crate) fn run(&self, arguments: &str) -> Output {
+        output_of(
+            tollbook()
+                .args(arguments.split(' '))
+                .arg("--dir")
+                .arg(self.dir()),
+        )
     }
 
     /// The JSON that a command prints, regardless of its exit code.
     pub(crate) fn json(&self, arguments: &str) -> Value {
         let ran = self.run(&format!("{arguments} --output json"));
-        serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{arguments}: {ran:?}"))
+        serde_json::from_str(&stdout(&ran)).unwrap_or_else(|_| panic!("{arguments}: {ran:?}"))
     }
 
     /// The URL of a listener: `data` or `admin`.
     pub(crate) fn url(&self, listener: &str) -> String {
-        let run: Value =
-            serde_json::from_slice(&fs::read(self.dir().join("run")).unwrap()).unwrap();
-        run[listener].as_str().unwrap().to_owned()
+        self.node.address(listener)
     }
 
     /// A TCP connection to a listener.
@@ -275,10 +225,4 @@ pub(crate) fn is_allowed(answer: &str) -> bool {
     let status = answer.split(' ').nth(1).unwrap_or_default();
     assert!(["403", "404"].contains(&status), "{answer}");
     status == "404"
-}
-
-impl Drop for Machine {
-    fn drop(&mut self) {
-        self.kill();
-    }
 }

@@ -1,7 +1,5 @@
 //! Operating real nodes: configuration and reload, TLS, cluster formation, `status` and `doctor`.
 
-#[path = "../binary/mod.rs"]
-mod binary;
 #[cfg(test)]
 mod bootstrap;
 #[cfg(test)]

@@ -11,10 +11,11 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 
+use tollbook_kit::{assert_has, code, retry, stderr, stdout};
 use tollbook_upstream::tls::PrivateCa;
 
 use crate::certificates::Ca;
-use crate::machine::{Machine, assert_has, eventually, tollbook};
+use crate::machine::{Machine, tollbook};
 
 const CALL: &str = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"t"}}"#;
 
@@ -52,8 +53,8 @@ fn call(machine: &Machine, ca: &Ca, identity: Option<&str>, headers: &str) -> St
 }
 
 fn await_record(machine: &Machine, part: &str) {
-    eventually(|| {
-        let all = machine.run("audit tail -n 200 --output jsonl").stdout;
+    retry(|| {
+        let all = stdout(&machine.run("audit tail -n 200 --output jsonl"));
         all.contains(part).then_some(()).ok_or(all)
     });
 }
@@ -151,10 +152,7 @@ fn a_bound_token_works_only_with_its_certificate() {
         .spawn()
         .unwrap();
     writeln!(child.stdin.take().unwrap(), "{CALL}").unwrap();
-    assert_has(
-        &String::from_utf8_lossy(&child.wait_with_output().unwrap().stdout),
-        "inputSchema",
-    );
+    assert_has(&stdout(&child.wait_with_output().unwrap()), "inputSchema");
 
     let (backup, mut restored) = (machine.path("backup"), Machine::new());
     machine.json(&format!("backup create {backup}"));
@@ -186,21 +184,22 @@ fn the_listener_can_require_a_certificate_and_the_gateways_own_can_be_replaced()
             machine.write("next.pem", pem)
         ))
     };
-    assert_has(&set(ca.pem()).stderr, "no private key");
+    assert_has(&stderr(&set(ca.pem())), "no private key");
     assert_has(
-        &set(ca.pem() + &own).stderr,
+        &stderr(&set(ca.pem() + &own)),
         "does not belong to the first certificate",
     );
     assert_has(
-        &set(ca.issue_client("old", -1)).stderr,
+        &stderr(&set(ca.issue_client("old", -1))),
         "give a current certificate",
     );
-    assert_eq!(set(Ca::new("foreign").issue_client("gateway", 90)).code, 0);
+    assert_eq!(
+        code(&set(Ca::new("foreign").issue_client("gateway", 90))),
+        0
+    );
     assert!(!call(&machine, &ca, Some(&own), &token).contains("inputSchema"));
     assert_has(
-        &machine
-            .run("server set s --client-certificate file:/etc/key")
-            .stderr,
+        &stderr(&machine.run("server set s --client-certificate file:/etc/key")),
         "must be `stored:NAME`",
     );
 }
@@ -223,19 +222,20 @@ fn a_certificate_that_is_not_valid_now_is_refused_wherever_it_is_set() {
             format!("plan {wanted}"),
             format!("apply {wanted}"),
         ] {
-            assert_has(&machine.run(&command).stderr, "give a current certificate");
+            assert_has(
+                &stderr(&machine.run(&command)),
+                "give a current certificate",
+            );
         }
         let words = ["connect", url, "--sign-in", "--client-certificate", &file];
-        let said = tollbook()
-            .env("HOME", machine.path(""))
-            .args(words)
-            .output()
-            .unwrap()
-            .stderr;
-        assert_has(
-            &String::from_utf8_lossy(&said),
-            "give a current certificate",
+        let said = stderr(
+            &tollbook()
+                .env("HOME", machine.path(""))
+                .args(words)
+                .output()
+                .unwrap(),
         );
+        assert_has(&said, "give a current certificate");
     }
     assert_eq!(machine.json("server show s")["revision"], shown["revision"]);
 }

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use tollbook_control::version::{COMMIT, SOFTWARE, VERSION};
+use tollbook_kit::{assert_has, code, output_of, stderr, stdout};
 
-use crate::machine::{Machine, SECRET, assert_has, free_ports, ran, tollbook};
+use crate::machine::{Machine, SECRET, free_ports, tollbook};
 
 #[test]
 fn systemd_is_told_of_the_start_of_progress_and_of_the_stop() {
@@ -37,7 +38,7 @@ fn systemd_is_told_of_the_start_of_progress_and_of_the_stop() {
         *serve = shell;
     });
     receive("READY=1");
-    assert_eq!(machine.run("status").code, 0);
+    assert_eq!(code(&machine.run("status")), 0);
     (0..3).for_each(|_| receive("WATCHDOG=1"));
     rustix::process::kill_process(machine.pid(), rustix::process::Signal::TERM).unwrap();
     receive("STOPPING=1");
@@ -65,9 +66,9 @@ fn a_newer_data_directory_is_refused_and_left_unchanged() {
     );
     let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
     snapshot(&machine.dir(), &mut before);
-    let refused = ran(&mut machine.serve());
-    assert_eq!(refused.code, 1);
-    assert_has(&refused.stderr, "error[TB-NODE-OLD]");
+    let refused = output_of(&mut machine.serve());
+    assert_eq!(code(&refused), 1);
+    assert_has(&stderr(&refused), "error[TB-NODE-OLD]");
     snapshot(&machine.dir(), &mut after);
     assert_eq!(before, after);
 }
@@ -85,7 +86,10 @@ fn init_takes_a_new_volume_and_never_a_directory_with_other_content() {
         fs::remove_dir_all(machine.dir().join(folder)).unwrap();
     }
     let key = fs::read(machine.path("data/keys/log.key")).unwrap();
-    assert_has(&ran(&mut machine.serve()).stderr, "error[TB-DIR-NOT-EMPTY]");
+    assert_has(
+        &stderr(&output_of(&mut machine.serve())),
+        "error[TB-DIR-NOT-EMPTY]",
+    );
     assert_eq!(fs::read(machine.path("data/keys/log.key")).unwrap(), key);
 }
 
@@ -93,9 +97,7 @@ fn init_takes_a_new_volume_and_never_a_directory_with_other_content() {
 fn the_metrics_and_the_audit_log_name_version_and_commit() {
     let machine = Machine::serving("");
     assert_has(
-        &machine
-            .run("audit search --kind node --output jsonl")
-            .stdout,
+        &stdout(&machine.run("audit search --kind node --output jsonl")),
         SOFTWARE,
     );
     let token = fs::read_to_string(machine.path("data/admin.token")).unwrap();
@@ -107,30 +109,33 @@ fn the_metrics_and_the_audit_log_name_version_and_commit() {
         &(machine.url("admin") + "/metrics"),
     ]);
     let expected = format!("tollbook_build_info{{version=\"{VERSION}\",commit=\"{COMMIT}\"}} 1");
-    assert_has(&ran(&mut curl).stdout, &expected);
+    assert_has(&stdout(&output_of(&mut curl)), &expected);
 }
 
 #[test]
 fn an_empty_tollbook_dir_disables_the_packaged_default_directory() {
-    let refused = ran(tollbook().args(["grant", "list"]));
-    assert_eq!(refused.code, 2);
-    assert_has(&refused.stderr, "error[TB-CLIENT-NO-NODE]");
+    let refused = output_of(tollbook().args(["grant", "list"]));
+    assert_eq!(code(&refused), 2);
+    assert_has(&stderr(&refused), "error[TB-CLIENT-NO-NODE]");
 }
 
 #[test]
 fn man_pages_and_completions_cover_the_commands() {
     let machine = Machine::new();
-    assert_eq!(ran(tollbook().args(["man", &machine.path("man")])).code, 0);
+    assert_eq!(
+        code(&output_of(tollbook().args(["man", &machine.path("man")]))),
+        0
+    );
     let page = fs::read_to_string(machine.path("man/tollbook-config-reload.1")).unwrap();
     assert_has(&page, "all or nothing");
     let script = machine.write(
         "script",
-        ran(tollbook().args(["completion", "bash"])).stdout,
+        stdout(&output_of(tollbook().args(["completion", "bash"]))),
     );
     let complete = "source \"$0\"; COMP_WORDS=(tollbook doc); COMP_CWORD=1; \
                     _tollbook tollbook doc tollbook; echo \"${COMPREPLY[@]}\"";
-    let completed = ran(std::process::Command::new("bash").args(["-c", complete, &script]));
-    assert_eq!(completed.stdout, "doctor\n");
+    let completed = output_of(std::process::Command::new("bash").args(["-c", complete, &script]));
+    assert_eq!(stdout(&completed), "doctor\n");
 }
 
 #[test]
@@ -138,15 +143,15 @@ fn an_address_in_use_is_a_temporary_failure() {
     let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
     let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     let (single, member) = (Machine::new(), Machine::member(0, &free_ports(2), SECRET));
-    for (machine, listener, address, code) in [
+    for (machine, listener, address, error) in [
         (&single, "DATA", tcp.local_addr(), "TB-NODE-BIND"),
         (&single, "ADMIN", tcp.local_addr(), "TB-NODE-BIND"),
         (&single, "PEER", udp.local_addr(), "TB-NODE-PEERS"),
         (&member, "PEER", udp.local_addr(), "TB-NODE-BOOTSTRAP"),
     ] {
         let variable = format!("TOLLBOOK_LISTEN_{listener}");
-        let failed = ran(machine.serve().env(variable, address.unwrap().to_string()));
-        assert_has(&failed.stderr, code);
-        assert_eq!(failed.code, 75, "{failed:?}");
+        let failed = output_of(machine.serve().env(variable, address.unwrap().to_string()));
+        assert_has(&stderr(&failed), error);
+        assert_eq!(code(&failed), 75, "{failed:?}");
     }
 }

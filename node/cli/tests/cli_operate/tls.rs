@@ -2,8 +2,10 @@
 
 use serde_json::json;
 
+use tollbook_kit::{assert_has, code, output_of, retry, stderr, stdout};
+
 use crate::certificates::Ca;
-use crate::machine::{Machine, assert_has, eventually, is_allowed, ran, tollbook};
+use crate::machine::{Machine, is_allowed, tollbook};
 
 #[test]
 fn each_unusable_certificate_gets_its_cause_and_remedy() {
@@ -59,10 +61,10 @@ fn each_unusable_certificate_gets_its_cause_and_remedy() {
     for (certificate, key, cause, remedy) in cases {
         machine.write("tls.pem", certificate);
         machine.write("tls.key", key);
-        let refused = ran(&mut machine.serve());
-        assert_eq!(refused.code, 2, "{refused:?}");
+        let refused = output_of(&mut machine.serve());
+        assert_eq!(code(&refused), 2, "{refused:?}");
         for part in ["error[TB-NODE-TLS]", cause, remedy] {
-            assert_has(&refused.stderr, part);
+            assert_has(&stderr(&refused), part);
         }
     }
 }
@@ -91,7 +93,8 @@ fn files_from_other_editors_and_combined_files_work() {
             machine.path("site.toml")
         ));
         assert_eq!(
-            checked.stdout, "the configuration is valid\n",
+            stdout(&checked),
+            "the configuration is valid\n",
             "{checked:?}"
         );
     }
@@ -121,7 +124,7 @@ fn the_names_in_the_certificate_are_allowed_hosts() {
     }
     // A renewed certificate brings its own names.
     ca.issue(&["new.example"], 90).install(&machine, "tls");
-    eventually(|| {
+    retry(|| {
         allows("new.example", "new.example")
             .map(drop)
             .map_err(|error| error.to_string())
@@ -129,7 +132,7 @@ fn the_names_in_the_certificate_are_allowed_hosts() {
     assert!(allows("new.example", "new.example").unwrap());
     assert!(!allows("new.example", "mcp.example").unwrap());
     assert_has(
-        &machine.run("status").stdout,
+        &stdout(&machine.run("status")),
         "the new certificate does not cover; restart",
     );
 }
@@ -144,7 +147,7 @@ fn a_good_certificate_is_never_replaced_by_one_that_clients_reject() {
     // An expired certificate is reported, but the node starts, since its cluster may need it.
     machine.start();
     assert_has(&machine.log(), "tls.pem` expired on 20");
-    assert_eq!(machine.run("config check").code, 2);
+    assert_eq!(code(&machine.run("config check")), 2);
     machine.configure(&with_admin(
         ca.issue(&["a.example"], 90).install(&machine, "new"),
     ));
@@ -158,7 +161,7 @@ fn a_good_certificate_is_never_replaced_by_one_that_clients_reject() {
         (&[], 90, "no subject alternative name"),
     ] {
         ca.issue(names, days).install(&machine, "new");
-        assert_has(&machine.run("config reload").stderr, cause);
+        assert_has(&stderr(&machine.run("config reload")), cause);
         ca.request(&machine, "a.example", "a.example").unwrap();
     }
     machine.await_log("the old certificate stays in use");
@@ -176,13 +179,13 @@ fn a_server_is_trusted_by_its_own_ca_alone() {
     let added = machine.run(&format!(
         "server add own --url {url} --server-ca-file {ca_file}"
     ));
-    assert_eq!((added.code, &*added.stderr), (0, ""));
+    assert_eq!((code(&added), &*stderr(&added)), (0, ""));
     let own = machine.json("server show own");
     assert_eq!((&own["tools"], &own["ca"]), (&json!(1), &json!(ca.pem())));
     // A server at the same address without that CA shares neither its trust nor its connection.
     let added = machine.run(&format!("server add plain --url {url}"));
-    assert_has(&added.stderr, "issuer of its certificate is not trusted");
-    assert_has(&added.stderr, "--server-ca-file");
+    assert_has(&stderr(&added), "issuer of its certificate is not trusted");
+    assert_has(&stderr(&added), "--server-ca-file");
     assert_eq!(machine.json("server show plain")["tools"], 0);
 
     machine.configure(&format!("[upstream]\nca_file = {ca_file:?}\n"));
@@ -202,17 +205,17 @@ fn a_server_is_trusted_by_its_own_ca_alone() {
     assert_eq!(restored.json("server show own")["ca"], ca.pem());
     machine.write("ca.pem", other.pem());
     assert_has(
-        &machine.run("doctor").stdout,
+        &stdout(&machine.run("doctor")),
         "not applied: `upstream.ca_file`; restart",
     );
     let other_file = machine.write("other.pem", other.pem());
     let pinned = machine.run(&format!("server set own --server-ca-file {other_file}"));
-    assert_has(&pinned.stderr, "is not trusted");
-    assert_eq!(machine.run("server set own --without ca").stderr, "");
+    assert_has(&stderr(&pinned), "is not trusted");
+    assert_eq!(stderr(&machine.run("server set own --without ca")), "");
     let plain = machine.run(&format!(
         "server add h --url http://127.0.0.1:9 --server-ca-file {ca_file}"
     ));
-    assert_has(&plain.stderr, "needs an `https` URL");
+    assert_has(&stderr(&plain), "needs an `https` URL");
 }
 
 #[test]
@@ -232,11 +235,11 @@ fn the_identity_provider_has_a_ca_of_its_own() {
     let sso = "[people]\nlisten = \"127.0.0.1:0\"\n";
     machine.configure(&format!("{sso}[upstream]\nca_file = {ca_file:?}\n"));
     machine.start();
-    assert_has(&machine.run(&apply).stderr, "`[sso] ca_file`");
+    assert_has(&stderr(&machine.run(&apply)), "`[sso] ca_file`");
     machine.configure(&format!("{sso}ca_file = {ca_file:?}\n"));
     machine.start();
     let applied = machine.run(&apply);
-    assert_eq!(applied.code, 0, "{applied:?}");
+    assert_eq!(code(&applied), 0, "{applied:?}");
 }
 
 #[test]
@@ -255,12 +258,18 @@ fn commands_take_a_private_ca() {
     };
     let addr = machine.url("admin");
     assert_has(
-        &ran(&mut status(&addr)).stderr,
+        &stderr(&output_of(&mut status(&addr))),
         "not trusted; pass its CA with `--ca-file`",
     );
-    assert_eq!(ran(status(&addr).args(["--ca-file", &ca_file])).code, 0);
-    assert_eq!(ran(status(&addr).env("TOLLBOOK_CA_FILE", &ca_file)).code, 0);
+    assert_eq!(
+        code(&output_of(status(&addr).args(["--ca-file", &ca_file]))),
+        0
+    );
+    assert_eq!(
+        code(&output_of(status(&addr).env("TOLLBOOK_CA_FILE", &ca_file))),
+        0
+    );
     let other_name =
-        ran(status(&addr.replace("127.0.0.1", "localhost")).args(["--ca-file", &ca_file]));
-    assert_has(&other_name.stderr, "not valid for `localhost`");
+        output_of(status(&addr.replace("127.0.0.1", "localhost")).args(["--ca-file", &ca_file]));
+    assert_has(&stderr(&other_name), "not valid for `localhost`");
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::{code, run, run_with, stderr, stdout, tollbook};
+use tollbook_kit::{code, run, run_with, stderr, stdout, tollbook};
 
 #[test]
 fn every_library_policy_passes_its_test_cases() {
@@ -22,7 +22,8 @@ fn every_library_policy_passes_its_test_cases() {
         };
         save(format!("{name}.json"), &[]);
         save("test.json".to_owned(), &["--tests"]);
-        let tested = tollbook(&["policy", "test", "test.json"])
+        let tested = tollbook()
+            .args(["policy", "test", "test.json"])
             .current_dir(&folder)
             .output()
             .unwrap();
@@ -59,7 +60,8 @@ fn classify_reads_a_list_as_windows_saves_it_and_prints_names_as_text() {
 fn a_failed_export_leaves_no_file_and_a_good_one_imports_again() {
     let folder = tempfile::tempdir().unwrap();
     let run = |line: &str| {
-        tollbook(&Vec::from_iter(line.split(' ')))
+        tollbook()
+            .args(line.split(' '))
             .current_dir(&folder)
             .output()
             .unwrap()

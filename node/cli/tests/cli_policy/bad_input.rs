@@ -7,7 +7,9 @@ use std::process::Output;
 
 use tempfile::TempDir;
 
-use crate::{code, data, run, stderr, stdout};
+use tollbook_kit::{code, run, stderr, stdout};
+
+use crate::data;
 
 /// Creates one bad file of each kind. Returns their names and paths.
 fn files(space: &Path) -> Vec<(&'static str, PathBuf)> {

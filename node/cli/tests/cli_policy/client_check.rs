@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::{code, run, stderr, stdout};
+use tollbook_kit::{code, run, stderr, stdout};
 
 const SECRET: &str = "Zq8mK2vX9pL4wR7tY1nB5cD3";
 /// Each client's file, and the field that lists its servers.

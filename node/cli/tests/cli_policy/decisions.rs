@@ -5,7 +5,9 @@ use std::fs;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{code, data, run, run_with, stderr, stdout};
+use tollbook_kit::{code, repository, run, run_with, stderr, stdout};
+
+use crate::data;
 
 const SECRET: &str = "hunter2";
 
@@ -221,7 +223,7 @@ fn coverage_is_demanded_only_where_it_is_asked_for() {
 
 #[test]
 fn diff_tells_changed_published_policies_from_identical_ones() {
-    let folder = data("").join("../../../../deploy/policies");
+    let folder = repository("deploy/policies");
     let (small, large) = (
         folder.join("refund-over-100-unsafe.json"),
         folder.join("refund-over-1000-unsafe.json"),

@@ -6,7 +6,9 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use crate::{code, data, run, run_with, stderr, stdout};
+use tollbook_kit::{code, run, run_with, stderr, stdout};
+
+use crate::data;
 
 fn names(folder: &Path) -> Vec<String> {
     let mut names: Vec<String> = fs::read_dir(folder)

@@ -7,16 +7,14 @@
 )]
 
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+
+use tollbook_kit::{code, run, stderr, stdout, tollbook};
 
 #[cfg(test)]
 mod authoring;
 #[cfg(test)]
 mod bad_input;
-#[path = "../binary/mod.rs"]
-mod binary;
 #[cfg(test)]
 mod client_check;
 #[cfg(test)]
@@ -25,41 +23,6 @@ mod decisions;
 mod fmt;
 #[cfg(test)]
 mod schema;
-
-fn tollbook(arguments: &[&str]) -> Command {
-    let mut command = Command::new(binary::path());
-    command.args(arguments).stdin(Stdio::null());
-    command
-}
-
-fn run(arguments: &[&str]) -> Output {
-    tollbook(arguments).output().unwrap()
-}
-
-/// Runs with `input` on standard input.
-fn run_with(arguments: &[&str], input: &[u8]) -> Output {
-    let mut child = tollbook(arguments)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    // The command may exit without reading all of the input.
-    drop(child.stdin.take().unwrap().write_all(input));
-    child.wait_with_output().unwrap()
-}
-
-fn code(output: &Output) -> i32 {
-    output.status.code().unwrap()
-}
-
-fn stdout(output: &Output) -> String {
-    String::from_utf8(output.stdout.clone()).unwrap()
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8(output.stderr.clone()).unwrap()
-}
 
 /// Where the golden files of a command are.
 fn data(name: &str) -> PathBuf {
@@ -79,7 +42,8 @@ fn every_command_of(folder: &str) -> usize {
         }
         let command = fs::read_to_string(&path).unwrap();
         let arguments: Vec<&str> = command.split_whitespace().collect();
-        let output = tollbook(&arguments)
+        let output = tollbook()
+            .args(&arguments)
             .current_dir(data(folder))
             .output()
             .unwrap();

@@ -6,10 +6,9 @@ use std::fs;
 
 use serde_json::{Value, json};
 
+use tollbook_kit::{code, repository, run, stdout};
 use tollbook_policy::goregex::{GoRegex, PatternLimits};
 use tollbook_policy::{Finding, Severity, check};
-
-use crate::{code, data, run, stdout};
 
 fn schema() -> Value {
     let output = run(&["policy", "schema"]);
@@ -176,7 +175,7 @@ fn is_type(name: &str, value: &Value) -> bool {
 
 /// Every corpus policy that is valid JSON, with the checker's errors.
 fn corpus() -> Vec<(Value, Vec<Finding>)> {
-    let folder = data("").join("../../../policy/tests/corpus");
+    let folder = repository("node/policy/tests/corpus");
     let mut texts = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -197,7 +196,7 @@ fn corpus() -> Vec<(Value, Vec<Finding>)> {
             texts.extend(text.or(policy));
         }
     }
-    for entry in fs::read_dir(data("").join("../../../../deploy/policies")).unwrap() {
+    for entry in fs::read_dir(repository("deploy/policies")).unwrap() {
         texts.push(fs::read_to_string(entry.unwrap().path()).unwrap());
     }
     let read = |text: String| Some((serde_json::from_str(&text).ok()?, found(&text)));

@@ -10,8 +10,6 @@ use tempfile::TempDir;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Counters, Policy, Verdict, check};
 
-#[path = "../binary/mod.rs"]
-mod binary;
 mod reference;
 
 /// The timeout for one page's commands, so that a hang fails the test.
@@ -62,7 +60,7 @@ fn blocks(text: &str) -> Vec<(String, String)> {
 
 /// Runs the examples of a page. The error says which one failed, and what it printed.
 fn run(page: &Path) -> Result<(), String> {
-    let binary = binary::path();
+    let binary = tollbook_kit::binary();
     let folder = binary.parent().expect("the binary is in a directory");
     let path = std::env::var("PATH").unwrap_or_default();
     let done = Command::new("timeout")

@@ -2,10 +2,9 @@
 //! account for every call that the server saw.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::Write;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,6 +14,9 @@ use serde_json::Value;
 use tollbook_audit::dir::segments;
 use tollbook_audit::frame::next_frame;
 use tollbook_base::clock::Clock;
+use tollbook_kit::Node;
+use tollbook_kit::http::Message;
+use tollbook_kit::mock::{self, MockAction, MockUpstream};
 
 use crate::audit_log::{outcomes, records, verdict};
 use crate::connection::{BlockingClient, traceparent};
@@ -27,128 +29,43 @@ const ANSWERS: u64 = 60;
 /// A server that responds to every call and records when each one arrived. The sample server only
 /// counts calls.
 struct Witness {
-    address: SocketAddr,
+    url: String,
     seen: Arc<Mutex<BTreeMap<String, u64>>>,
 }
 
 impl Witness {
     fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
         let seen = Arc::new(Mutex::new(BTreeMap::new()));
-        let of_thread = Arc::clone(&seen);
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let seen = Arc::clone(&of_thread);
-                std::thread::spawn(move || serve(stream, &seen));
-            }
-        });
-        Self { address, seen }
+        let of_server = Arc::clone(&seen);
+        let url = MockUpstream::spawn(move |request| respond(request, &of_server)).url() + "/mcp";
+        Self { url, seen }
     }
 }
 
-/// Serves one connection until the peer closes it.
-fn serve(stream: TcpStream, seen: &Mutex<BTreeMap<String, u64>>) -> Option<()> {
-    let mut writer = stream.try_clone().ok()?;
-    let mut reader = BufReader::new(stream);
-    loop {
-        let (mut length, mut trace, mut line) = (0, String::new(), String::new());
-        loop {
-            line.clear();
-            if reader.read_line(&mut line).ok()? == 0 {
-                return None;
-            }
-            let header = line.trim_end();
-            if header.is_empty() {
-                break;
-            }
-            if let Some((name, value)) = header.split_once(':') {
-                match name.to_ascii_lowercase().as_str() {
-                    "content-length" => length = value.trim().parse().ok()?,
-                    "traceparent" => value.trim().clone_into(&mut trace),
-                    _ => {}
-                }
-            }
-        }
-        let mut body = vec![0; length];
-        reader.read_exact(&mut body).ok()?;
-        // Ignore the gateway's own requests for the tool list.
-        String::from_utf8_lossy(&body).find("tools/call")?;
-        let before = seen
-            .lock()
-            .unwrap()
-            .insert(trace.clone(), Clock::default().wall().0);
-        assert_eq!(before, None, "{trace} was sent twice");
-        let call: Value = serde_json::from_slice(&body).ok()?;
-        let result = r#"{"content":[{"type":"text","text":"seen"}]}"#;
-        let reply = format!(
-            r#"{{"jsonrpc":"2.0","id":{},"result":{result}}}"#,
-            call["id"]
-        );
-        write!(
-            writer,
-            "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\
-             Content-Length: {}\r\n\r\n{reply}",
-            reply.len()
-        )
-        .ok()?;
+fn respond(request: &Message, seen: &Mutex<BTreeMap<String, u64>>) -> MockAction {
+    // Ignore the gateway's own requests for the tool list.
+    if !request.body.contains("tools/call") {
+        return MockAction::Close;
     }
-}
-
-/// A gateway process.
-struct Gateway {
-    child: Child,
-    // Drains stderr, so that the node never blocks on its process log.
-    _stderr: std::thread::JoinHandle<()>,
-}
-
-impl Gateway {
-    fn start(dir: &Path, frames: &Path) -> Self {
-        let mut child = Command::new(crate::binary::path())
-            .args(["serve", "--dir"])
-            .arg(dir)
-            .arg("--frames-to")
-            .arg(frames)
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut stderr = BufReader::new(child.stderr.take().unwrap());
-        let mut line = String::new();
-        while !line.starts_with("ready ") {
-            let before = std::mem::take(&mut line);
-            let read = stderr.read_line(&mut line).unwrap();
-            assert!(read > 0, "it ended before it was ready: {before}");
-        }
-        let drain = std::thread::spawn(move || drop(stderr.read_to_end(&mut Vec::new())));
-        Self {
-            child,
-            _stderr: drain,
-        }
-    }
-
-    fn kill(mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
-
-    fn stop(mut self) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-        assert!(self.child.wait().unwrap().success());
-    }
-}
-
-fn tollbook(arguments: &[&str]) -> String {
-    let done = Command::new(crate::binary::path())
-        .args(arguments)
-        .output()
-        .unwrap();
-    assert!(
-        done.status.success(),
-        "{arguments:?}: {}",
-        String::from_utf8_lossy(&done.stderr)
+    let trace = request.header("traceparent");
+    let before = seen
+        .lock()
+        .unwrap()
+        .insert(trace.to_owned(), Clock::default().wall().0);
+    assert_eq!(before, None, "{trace} was sent twice");
+    let (id, result) = (
+        &request.json()["id"],
+        r#"{"content":[{"type":"text","text":"seen"}]}"#,
     );
-    String::from_utf8(done.stdout).unwrap()
+    let reply = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#);
+    MockAction::Say(mock::json(&reply))
+}
+
+/// Starts a node that copies each frame of its audit log to `frames`.
+fn start(dir: &Path, frames: &Path) -> Node {
+    let mut node = Node::at(dir.to_owned());
+    node.restart_as(node.serve_command().arg("--frames-to").arg(frames));
+    node
 }
 
 #[test]
@@ -156,7 +73,6 @@ fn fifty_kills_lose_nothing_and_forward_nothing_without_its_intent() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("node");
     let frames = home.path().join("frames");
-    let at = dir.to_str().unwrap();
     let witness = Witness::start();
     // Use a fixed data port, so that the endpoint survives restarts.
     let port = TcpListener::bind("127.0.0.1:0")
@@ -165,23 +81,15 @@ fn fifty_kills_lose_nothing_and_forward_nothing_without_its_intent() {
         .unwrap()
         .port();
     let listen = format!("127.0.0.1:{port}");
-    tollbook(&[
-        "init",
-        "--dir",
-        at,
-        "--listen",
-        &listen,
-        "--admin",
-        "127.0.0.1:0",
-    ]);
-    let gateway = Gateway::start(&dir, &frames);
-    let (endpoint, token) = set_up(home.path(), at, &witness);
+    Node::at(dir.clone()).json(&["init", "--listen", &listen, "--admin", "127.0.0.1:0"]);
+    let gateway = start(&dir, &frames);
+    let (endpoint, token) = set_up(home.path(), &gateway, &witness);
     gateway.stop();
 
     let next = AtomicU64::new(1);
     let mut answered = BTreeMap::new();
     for turn in 0..KILLS {
-        let gateway = Gateway::start(&dir, &frames);
+        let gateway = start(&dir, &frames);
         // Half of the kills happen during calls, and half between them.
         let amid = turn % 2 == 0;
         let count = ANSWERS + turn % 7 * 5;
@@ -192,32 +100,22 @@ fn fifty_kills_lose_nothing_and_forward_nothing_without_its_intent() {
             "turn {turn}: {now}"
         );
     }
-    Gateway::start(&dir, &frames).stop();
+    start(&dir, &frames).stop();
     account_for(&dir, &frames, &witness, &answered);
 }
 
 /// Creates a server, a policy and a grant. Returns the endpoint and token.
-fn set_up(home: &Path, at: &str, witness: &Witness) -> (String, String) {
+fn set_up(home: &Path, node: &Node, witness: &Witness) -> (String, String) {
     let policy: PathBuf = home.join("policy.json");
     let text = r#"{"version":"1","default":"deny","tools":{
         "note":{"deny_if":[{"conditions":[{"path":"args.n","op":"gt","value":2}]}]}}}"#;
     let mut file = std::fs::File::create(&policy).unwrap();
     file.write_all(text.as_bytes()).unwrap();
-    let url = format!("http://{}/mcp", witness.address);
-    tollbook(&["server", "add", "witness", "--url", &url, "--dir", at]);
-    tollbook(&[
-        "policy",
-        "apply",
-        "notes",
-        policy.to_str().unwrap(),
-        "--dir",
-        at,
+    node.json(&["server", "add", "witness", "--url", &witness.url]);
+    node.json(&["policy", "apply", "notes", policy.to_str().unwrap()]);
+    let made = node.json(&[
+        "grant", "create", "load", "--server", "witness", "--policy", "notes",
     ]);
-    let made = tollbook(&[
-        "grant", "create", "load", "--server", "witness", "--policy", "notes", "--output", "json",
-        "--dir", at,
-    ]);
-    let made: Value = serde_json::from_str(&made).unwrap();
     let text = |key: &str| made[key].as_str().unwrap().to_owned();
     (text("endpoint"), text("token"))
 }
@@ -230,7 +128,7 @@ fn load(
     token: &str,
     next: &AtomicU64,
     count: u64,
-    gateway: Gateway,
+    mut gateway: Node,
     amid: bool,
 ) -> BTreeMap<u64, bool> {
     let answers = Mutex::new(BTreeMap::new());
@@ -270,7 +168,7 @@ fn load(
             Some(gateway)
         }
     });
-    if let Some(gateway) = idle {
+    if let Some(mut gateway) = idle {
         gateway.kill();
     }
     answers.into_inner().unwrap()

@@ -2,8 +2,6 @@
 
 #[cfg(test)]
 mod audit_log;
-#[path = "../binary/mod.rs"]
-mod binary;
 #[cfg(test)]
 mod concurrency;
 #[cfg(test)]

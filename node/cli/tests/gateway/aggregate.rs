@@ -6,11 +6,12 @@ use regex::Regex;
 use serde_json::{Value, json};
 
 use tollbook::dev_gateway::DevGrant;
+use tollbook_kit::http::Message;
+use tollbook_kit::mock::{MockAction, MockUpstream, json as json_reply};
 use tollbook_mcp::names::shown_name;
 
 use crate::client::{Client, RawRequest};
 use crate::gateway::Gateway;
-use crate::upstream::{MockAction, MockUpstream, ReceivedRequest, json as json_reply};
 
 const POLICY: &str = include_str!("../way/policy.json");
 /// That policy's tools and one that it does not list, each with an argument that it checks.
@@ -93,7 +94,7 @@ fn generated(number: usize) -> (&'static str, String, bool) {
     (tool, arguments, pick(4, 2) == 0)
 }
 
-fn respond(heard: &ReceivedRequest) -> MockAction {
+fn respond(heard: &Message) -> MockAction {
     let asked: Value = serde_json::from_str(&heard.body).unwrap_or_default();
     let tools = TOOLS.map(|(name, _)| json!({"name": name, "inputSchema": {"type": "object"}}));
     let result = match asked["method"].as_str() {

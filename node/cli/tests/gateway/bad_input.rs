@@ -14,12 +14,13 @@ use serde_json::{Value, json};
 
 use tollbook::dev_gateway::DevGrant;
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_kit::http::META;
+use tollbook_kit::mock::{MockUpstream, json as json_reply};
 use tollbook_state::command::ServerId;
 
 use crate::aggregate::EndpointStyle;
-use crate::client::{Client, META, RawRequest, Response, legacy_call, modern_call};
+use crate::client::{Client, RawRequest, Response, legacy_call, modern_call};
 use crate::gateway::Gateway;
-use crate::upstream::{MockUpstream, json as json_reply};
 
 const ROWS: &str = include_str!("../way/rows.jsonl");
 const POLICY: &str = include_str!("../way/policy.json");

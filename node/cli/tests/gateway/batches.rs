@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use tollbook::dev_gateway::DevGrant;
+use tollbook_kit::mock::{MockUpstream, json as answer};
 
 use crate::client::{RawRequest, Response};
 use crate::gateway::{ALLOW, Gateway, ONCE};
-use crate::upstream::{MockUpstream, json as answer};
 
 const DENIES: &str = r#"{"version":"1","default":"allow","hide":["hidden"],
     "tools":{"post_message":{"deny":"Not you."}}}"#;

@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use tollbook::dev_gateway::DevGrant;
+use tollbook_kit::http::META;
 
 /// The timeout for anything that must happen. Exceeding it indicates a hang.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
@@ -17,11 +18,6 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 pub(crate) const LEGACY: &str = "2025-11-25";
 /// The modern MCP version.
 pub(crate) const MODERN: &str = "2026-07-28";
-/// The required `_meta` fields of a modern request.
-pub(crate) const META: &str = concat!(
-    r#""_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","#,
-    r#""io.modelcontextprotocol/clientCapabilities":{}}"#
-);
 
 /// An HTTP request, before serialization.
 #[derive(Clone, Debug)]

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use tollbook::dev_gateway::DevGrant;
 use tollbook_control::config::Config;
+use tollbook_kit::mock::MockUpstream;
 
 use crate::client::{Client, RawRequest, Response};
 use crate::gateway::{ALLOW, Gateway, until};
-use crate::upstream::MockUpstream;
 
 const PAGE: &str = "https://inspect.shelf.example";
 

@@ -5,10 +5,11 @@ use std::io::Write as _;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use tollbook_kit::mock::MockUpstream;
+
 use crate::answers::assert_unanswered;
 use crate::client::RawRequest;
 use crate::gateway::{ALLOW, Gateway};
-use crate::upstream::MockUpstream;
 
 fn packed(kind: &str, body: &str, cut: usize) -> Vec<u8> {
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 use tollbook::dev_gateway::DevGrant;
 use tollbook_control::dir::{Dir, read_token};
 use tollbook_gate::token::TokenClass;
+use tollbook_kit::mock::MockUpstream;
 use tollbook_state::command::{Command, CredentialId, CredentialPut, VaultCommand};
 use tollbook_state::sealed_by;
 
 use crate::client::{Client, RawRequest, Response};
 use crate::gateway::{ALLOW, Gateway};
-use crate::upstream::MockUpstream;
 
 const ANSWER: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#;
 
@@ -85,7 +85,9 @@ async fn call(gateway: &Gateway, grant: &DevGrant) -> u16 {
 fn last_key(server: &MockUpstream) -> String {
     let heard = server.heard();
     let last = heard.last().expect("somebody has called");
-    last.header("authorization").unwrap_or_default().to_owned()
+    last.find_header("authorization")
+        .unwrap_or_default()
+        .to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,10 +6,11 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use tollbook::dev_gateway::DevGrant;
+use tollbook_kit::http::Message;
+use tollbook_kit::mock::{MockAction, MockUpstream, chunk, events, stream_head};
 
 use crate::client::{Client, RawRequest};
 use crate::gateway::{ALLOW, Gateway};
-use crate::upstream::{MockAction, MockUpstream, ReceivedRequest, chunk, events, stream_head};
 
 const NO_LISTENING: &str =
     r#"{"version":"1","methods":{"deny":["subscriptions/listen"]},"tools":{"report":{}}}"#;
@@ -23,7 +24,7 @@ const ONE_TOOL: &str = r#"{"version":"1","tools":{"report":{}}}"#;
 async fn server() -> (MockUpstream, mpsc::Sender<Vec<u8>>) {
     let (feed, fed) = mpsc::channel(16);
     let fed = Mutex::new(Some(fed));
-    let server = MockUpstream::start(move |heard: &ReceivedRequest| {
+    let server = MockUpstream::start(move |heard: &Message| {
         if heard.head.starts_with("GET ") {
             let fed = fed.lock().expect("no panic under the lock").take();
             return fed.map_or(MockAction::Close, MockAction::Fed);
@@ -146,8 +147,8 @@ async fn an_answer_that_comes_on_another_stream_is_on_record_before_it_passes() 
     let asked = server.heard().pop().unwrap();
     assert_eq!(
         (
-            asked.header("last-event-id"),
-            asked.header("mcp-session-id")
+            asked.find_header("last-event-id"),
+            asked.find_header("mcp-session-id")
         ),
         (Some("5"), Some("s-1"))
     );

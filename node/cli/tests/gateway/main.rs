@@ -44,6 +44,4 @@ mod tasks;
 #[cfg(test)]
 mod unusual_responses;
 #[cfg(test)]
-mod upstream;
-#[cfg(test)]
 mod wire;

@@ -4,10 +4,11 @@
 use serde_json::{Value, json};
 
 use tollbook::dev_gateway::DevGrant;
+use tollbook_kit::http::META;
+use tollbook_kit::mock::{MockAction, MockUpstream, json as answer};
 
-use crate::client::{META, RawRequest, Response};
+use crate::client::{RawRequest, Response};
 use crate::gateway::{ALLOW, Gateway};
-use crate::upstream::{MockAction, MockUpstream, json as answer};
 
 async fn ask(
     gateway: &Gateway,

@@ -98,7 +98,7 @@ async fn below_the_disk_reserve_no_intent_and_no_list_is_taken() {
     );
     let list = format!(
         r#"{{"jsonrpc":"2.0","id":1,"method":"tools/list","params":{{{}}}}}"#,
-        crate::client::META
+        tollbook_kit::http::META
     );
     let response = gateway
         .ask(&RawRequest::modern(&grant, "tools/list", None, list))

@@ -6,10 +6,11 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use tollbook::dev_gateway::DevGrant;
+use tollbook_kit::http::Message;
+use tollbook_kit::mock::{LAST_CHUNK, MockAction, MockUpstream, chunk, stream_head};
 
 use crate::client::{Client, RawRequest};
 use crate::gateway::{ALLOW, Gateway, until};
-use crate::upstream::{LAST_CHUNK, MockAction, MockUpstream, ReceivedRequest, chunk, stream_head};
 
 const FINAL: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#;
 const PRIMING: &str = "id: 5\ndata:\n\n";
@@ -37,7 +38,7 @@ impl InterruptedCall {
             let fed = fed.lock().expect("no panic under the lock").take();
             fed.map_or(MockAction::Close, MockAction::Fed)
         };
-        let server = MockUpstream::start(move |heard: &ReceivedRequest| {
+        let server = MockUpstream::start(move |heard: &Message| {
             if heard.head.starts_with("GET ") {
                 return next(&asked);
             }

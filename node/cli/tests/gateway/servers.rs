@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use tollbook::dev_gateway::DevGrant;
+use tollbook_kit::http::Message;
+use tollbook_kit::mock::{LAST_CHUNK, MockAction, MockUpstream, chunk, events, json, stream_head};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, ServerId, ServerPut, Transport, Upstream};
 
 use crate::answers::{assert_unanswered, assert_upstream};
 use crate::client::{Client, RawRequest};
 use crate::gateway::{ALLOW, Gateway, ONCE, until};
-use crate::upstream::{
-    LAST_CHUNK, MockAction, MockUpstream, ReceivedRequest, chunk, events, json, stream_head,
-};
 
 fn echo(grant: &DevGrant) -> RawRequest {
     RawRequest::call(grant, "echo", r#"{"text":"hi"}"#)
@@ -137,8 +136,7 @@ async fn each_server_failure_is_reported_with_its_cause() {
         let act = std::sync::Mutex::new(Some(act));
         let take = move || act.lock().unwrap().take();
         // A second request would succeed, which would reveal that the call was sent twice.
-        let script =
-            move |_heard: &ReceivedRequest| take().unwrap_or_else(|| MockAction::Say(json(OURS)));
+        let script = move |_heard: &Message| take().unwrap_or_else(|| MockAction::Say(json(OURS)));
         let server = MockUpstream::start(script).await;
         let grant = gateway
             .grant_for(gateway.server(server.address).await, ONCE)
@@ -545,12 +543,12 @@ async fn headers_that_a_definition_names_reach_the_server() {
     }
     assert_eq!(gateway.ask(&ask).await.status, 200);
     let heard = server.heard().pop().unwrap();
-    assert_eq!(heard.header("x-tenant"), Some("acme"));
+    assert_eq!(heard.find_header("x-tenant"), Some("acme"));
     assert_eq!(
-        (heard.header("x-other"), heard.header("cookie")),
+        (heard.find_header("x-other"), heard.find_header("cookie")),
         (None, None)
     );
-    assert_eq!(heard.header("authorization"), None);
+    assert_eq!(heard.find_header("authorization"), None);
     // A duplicate header is rejected, because the server might use either value.
     ask.headers
         .push(("x-tenant".to_owned(), "other".to_owned()));

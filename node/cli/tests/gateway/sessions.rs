@@ -2,9 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::client::{META, RawRequest, Response};
+use tollbook_kit::http::{META, Message};
+use tollbook_kit::mock::{MockAction, MockUpstream, events, json};
+
+use crate::client::{RawRequest, Response};
 use crate::gateway::{ALLOW, Gateway};
-use crate::upstream::{MockAction, MockUpstream, ReceivedRequest, events, json};
 
 /// Shows only the sample server's tools that it lists.
 const TWO: &str = r#"{"version":"1","default":"deny","hide":["echo"],
@@ -119,7 +121,7 @@ async fn a_session_that_a_stream_opens_is_sealed_too() {
         .ask(&RawRequest::legacy(&grant, Some(&session), ping(1)))
         .await;
     let heard = server.heard().pop().unwrap();
-    assert_eq!(heard.header("mcp-session-id"), Some("secret-17"));
+    assert_eq!(heard.find_header("mcp-session-id"), Some("secret-17"));
     gateway.stop().await;
 }
 
@@ -194,7 +196,7 @@ async fn a_list_in_a_stream_is_filtered_too_and_hides_nothing_in_other_events() 
         "id: 1\ndata:\n\ndata: {note}\n\ndata: {asks}\n\nevent: message\nid: 2\ndata: {list}\n\n"
     );
     for answer in [json(list), events(&stream), created(list)] {
-        let script = move |heard: &ReceivedRequest| match heard.body.contains("tools/list") {
+        let script = move |heard: &Message| match heard.body.contains("tools/list") {
             true => MockAction::Say(answer.clone()),
             false => {
                 MockAction::Say(b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n".to_vec())
@@ -226,7 +228,7 @@ async fn a_list_in_a_stream_is_filtered_too_and_hides_nothing_in_other_events() 
         }
         // The gateway never asks for compression, since it must be able to filter the response.
         let asked = server.heard().remove(0);
-        assert_eq!(asked.header("accept-encoding"), Some("identity"));
+        assert_eq!(asked.find_header("accept-encoding"), Some("identity"));
     }
     gateway.stop().await;
 }
@@ -286,9 +288,9 @@ async fn a_server_sees_no_token_and_no_header_that_it_was_not_meant_to() {
         }
         wanted.sort_unstable();
         assert_eq!(names, wanted);
-        assert_eq!(heard.header("accept-encoding"), Some("identity"));
+        assert_eq!(heard.find_header("accept-encoding"), Some("identity"));
         assert_eq!(
-            heard.header("host"),
+            heard.find_header("host"),
             Some(server.address.to_string().as_str())
         );
         // The server gets exactly the bytes that were evaluated.

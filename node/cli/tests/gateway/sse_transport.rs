@@ -8,12 +8,13 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use tollbook::dev_gateway::DevGrant;
+use tollbook_kit::http::Message;
+use tollbook_kit::mock::{MockAction, MockUpstream, chunk, stream_head};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, ServerId, ServerPut, Transport, Upstream};
 
 use crate::client::{PATIENCE, RawRequest};
 use crate::gateway::{ALLOW, Gateway, until};
-use crate::upstream::{MockAction, MockUpstream, ReceivedRequest, chunk, stream_head};
 
 /// The response to `initialize`, which is the gateway's first request.
 const INIT: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"protocolVersion":"2024-11-05"}}"#;
@@ -22,7 +23,7 @@ const INIT: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"protocolVersion":"2024-
 async fn streaming() -> (MockUpstream, mpsc::Sender<Vec<u8>>) {
     let (feed, fed) = mpsc::channel(16);
     let fed = Mutex::new(Some(fed));
-    let script = move |heard: &ReceivedRequest| {
+    let script = move |heard: &Message| {
         if heard.head.starts_with("GET ") {
             let fed = fed.lock().expect("no panic under the lock").take();
             return fed.map_or(MockAction::Close, MockAction::Fed);

@@ -8,13 +8,12 @@ use tokio::sync::mpsc;
 
 use tollbook::dev_gateway::DevGrant;
 use tollbook_audit::dir::{VerifyOptions, verify};
+use tollbook_kit::http::Message;
+use tollbook_kit::mock::{LAST_CHUNK, MockAction, MockUpstream, chunk, events, json, stream_head};
 
 use crate::answers::UNKNOWN;
 use crate::client::{Client, RawRequest};
 use crate::gateway::{ALLOW, Barrier, Gateway, ONCE, until};
-use crate::upstream::{
-    LAST_CHUNK, MockAction, MockUpstream, ReceivedRequest, chunk, events, json, stream_head,
-};
 
 const FINAL: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#;
 const PROGRESS: &str = concat!(
@@ -250,7 +249,7 @@ async fn a_servers_request_that_the_policy_allows_is_answered_once() {
     let (feed, fed) = mpsc::channel(16);
     let fed = std::sync::Mutex::new(Some(fed));
     let init = r#"{"jsonrpc":"2.0","id":0,"result":{"protocolVersion":"2025-11-25"}}"#;
-    let script = move |heard: &ReceivedRequest| {
+    let script = move |heard: &Message| {
         if heard.body.contains("initialize") {
             let with_session = format!("{}{init}", opening(init.len()));
             return MockAction::Say(with_session.into_bytes());
@@ -295,13 +294,16 @@ async fn a_servers_request_that_the_policy_allows_is_answered_once() {
         let answer = RawRequest::legacy(grant, session.map(String::as_str), answer);
         assert_eq!(gateway.ask(&answer).await.status, 202);
     }
-    let answers: Vec<ReceivedRequest> = server
+    let answers: Vec<Message> = server
         .heard()
         .into_iter()
         .filter(|heard| heard.body == answer)
         .collect();
     assert_eq!(answers.len(), 1);
-    assert_eq!(answers[0].header("mcp-session-id"), Some("upstream-17"));
+    assert_eq!(
+        answers[0].find_header("mcp-session-id"),
+        Some("upstream-17")
+    );
     feed.send([chunk(&event(FINAL)), LAST_CHUNK.to_vec()].concat())
         .await
         .unwrap();

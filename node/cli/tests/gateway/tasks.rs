@@ -4,10 +4,11 @@
 use serde_json::{Value, json};
 
 use tollbook::dev_gateway::DevGrant;
+use tollbook_kit::http::{META, Message};
+use tollbook_kit::mock::{MockAction, MockUpstream, events, json as answer};
 
-use crate::client::{META, RawRequest, Response};
+use crate::client::{RawRequest, Response};
 use crate::gateway::{ALLOW, Gateway};
-use crate::upstream::{MockAction, MockUpstream, ReceivedRequest, events, json as answer};
 
 /// A server on which each call creates a task with the tool's name. Listeners, and callers of
 /// `news`, get notifications about all tasks.
@@ -25,7 +26,7 @@ async fn server() -> MockUpstream {
     });
     let end = json!({ "jsonrpc": "2.0", "id": 1, "result": { "resultType": "complete" } });
     let told = format!("{}data: {end}\n\n", news.concat());
-    MockUpstream::start(move |heard: &ReceivedRequest| {
+    MockUpstream::start(move |heard: &Message| {
         let message: Value = serde_json::from_str(&heard.body).unwrap_or_default();
         let name = &message["params"]["name"];
         if message["method"] != "tools/call" || name == "news" {

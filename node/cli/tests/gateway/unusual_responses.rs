@@ -8,13 +8,13 @@ use tokio::sync::mpsc;
 
 use tollbook::dev_gateway::DevGrant;
 use tollbook_control::config::Config;
+use tollbook_kit::http::Message;
+use tollbook_kit::mock::{
+    LAST_CHUNK, MockAction, MockUpstream, chunk, events, json as answer, stream_head,
+};
 
 use crate::client::{Client, RawRequest, Response};
 use crate::gateway::{ALLOW, Gateway, ONCE, until};
-use crate::upstream::{
-    LAST_CHUNK, MockAction, MockUpstream, ReceivedRequest, chunk, events, json as answer,
-    stream_head,
-};
 
 const PROGRESS: &str = concat!(
     r#"{"jsonrpc":"2.0","method":"notifications/progress","#,
@@ -128,7 +128,7 @@ async fn reports_of_progress_start_the_deadline_again_up_to_a_bound() {
 async fn a_legacy_call_whose_client_cancels_it_ends_and_frees_its_place() {
     let gateway = Gateway::start().await;
     for streams in [false, true] {
-        let script = move |heard: &ReceivedRequest| {
+        let script = move |heard: &Message| {
             if heard.body.contains("\"initialize\"") {
                 let body = r#"{"jsonrpc":"2.0","id":0,"result":{"protocolVersion":"2025-11-25"}}"#;
                 return MockAction::Say(http("200 OK", "Mcp-Session-Id: s\r\n", body));
@@ -337,7 +337,7 @@ async fn servers_are_asked_for_both_forms_and_clients_get_the_one_they_take() {
         assert_eq!(response.text(), body, "{accept:?}");
         let heard = server.heard().remove(0);
         assert_eq!(
-            heard.header("accept"),
+            heard.find_header("accept"),
             Some("application/json, text/event-stream")
         );
     }
@@ -370,7 +370,7 @@ async fn a_long_session_id_passes_and_one_that_no_client_could_send_is_named() {
         gateway
             .ask(&RawRequest::legacy(&grant, Some(session), ping))
             .await;
-        assert_eq!(server.heard()[1].header("mcp-session-id"), Some(&*id));
+        assert_eq!(server.heard()[1].find_header("mcp-session-id"), Some(&*id));
     }
     gateway.stop().await;
 }

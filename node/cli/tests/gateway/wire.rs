@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use tollbook_kit::mock::{MockUpstream, chunk, stream_head};
+
 use crate::client::{Client, PATIENCE, RawRequest};
 use crate::gateway::{ALLOW, Gateway, until};
-use crate::upstream::{MockUpstream, chunk, stream_head};
 
 /// P18 in `attacks.md`: pipelined requests are kept apart: the bytes after a rejected body are the
 /// next request, and a body is never parsed as a request.

@@ -2,8 +2,10 @@
 
 use serde_json::json;
 
+use tollbook_kit::assert_has;
+
 use super::{ALL, listed, office, runs};
-use crate::tools::fixture::{ClusterFixture, assert_has, tool};
+use crate::tools::fixture::{ClusterFixture, tool};
 
 #[test]
 fn servers_are_added_and_removed_without_a_new_token() {

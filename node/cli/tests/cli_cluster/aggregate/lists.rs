@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use tollbook_kit::{assert_has, mock};
+
 use super::{ALL, SEARCH, listed, office, runs};
-use crate::tools::fixture::{
-    ClusterFixture, assert_has, content, events, message_in, result, tool,
-};
-use crate::web;
+use crate::tools::fixture::{ClusterFixture, content, events, message_in, result, tool};
 
 /// Adds a server with resources. `respond` gets each request after the handshake.
 fn add_server(
@@ -20,17 +19,17 @@ fn add_server(
     name: &str,
     respond: impl Fn(&Value) -> Value + Send + Sync + 'static,
 ) {
-    let url = web::serve(move |request| {
+    let url = mock::serve(move |request| {
         let asked: Value = serde_json::from_str(&request.body).unwrap_or_default();
         let result = match asked["method"].as_str() {
-            _ if asked["id"].is_null() => return web::response(202, "", ""),
+            _ if asked["id"].is_null() => return mock::response(202, "", ""),
             Some("initialize") => {
                 json!({"protocolVersion": "2025-03-26", "capabilities": {"resources": {}}})
             }
             _ => respond(&asked),
         };
         let message = json!({"jsonrpc": "2.0", "id": asked["id"], "result": result});
-        web::response(200, "", &message.to_string())
+        mock::response(200, "", &message.to_string())
     });
     office.run(&format!("server add {name} --url {url}"), 0);
 }
@@ -216,7 +215,7 @@ fn a_flood_of_notifications_becomes_one_and_a_new_server_is_announced() {
 fn callers_that_a_server_tells_apart_share_no_session_and_cannot_flood_it() {
     let (office, opened) = (office(1), Arc::new(AtomicUsize::new(0)));
     let counted = Arc::clone(&opened);
-    let url = web::serve(move |request| {
+    let url = mock::serve(move |request| {
         let asked: Value = serde_json::from_str(&request.body).unwrap_or_default();
         let (user, session) = (request.header("x-user"), request.header("mcp-session-id"));
         if user.starts_with("hangs") {
@@ -224,13 +223,13 @@ fn callers_that_a_server_tells_apart_share_no_session_and_cannot_flood_it() {
             std::thread::sleep(Duration::from_secs(60));
         }
         let result = match asked["method"].as_str() {
-            _ if asked["id"].is_null() => return web::response(202, "", ""),
-            Some("server/discover") => return web::response(400, "", ""),
+            _ if asked["id"].is_null() => return mock::response(202, "", ""),
+            Some("server/discover") => return mock::response(400, "", ""),
             Some("initialize") => json!({"protocolVersion": "2025-06-18"}),
             _ => content(&format!("{user} in {session}")),
         };
         let message = json!({"jsonrpc": "2.0", "id": asked["id"], "result": result});
-        web::response(
+        mock::response(
             200,
             &format!("Mcp-Session-Id: of-{user}\r\n"),
             &message.to_string(),

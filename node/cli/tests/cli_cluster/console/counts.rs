@@ -4,8 +4,9 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::tools::fixture::{ClusterFixture, eventually, tool};
-use crate::web;
+use tollbook_kit::{eventually, http};
+
+use crate::tools::fixture::{ClusterFixture, tool};
 
 fn get(office: &ClusterFixture, route: &str) -> Value {
     serde_json::from_str(
@@ -44,7 +45,7 @@ fn counts_are_rebuilt_from_a_damaged_file_and_reading_them_is_not_recorded() {
         );
         office.nodes[0].kill();
         fs::write(office.nodes[0].dir.join("counts-1.json"), "{").unwrap();
-        office.nodes[0].serve();
+        office.nodes[0].restart();
     }
     assert!(office.records("access").is_empty());
     for wrong in ["by=colour", "step=0s", "since=soon", "other=1"] {
@@ -83,7 +84,7 @@ fn only_audit_log_files_are_served() {
             "Authorization: Bearer {}\r\nRange: bytes={range}\r\n",
             office.token()
         );
-        web::send(
+        http::send(
             "GET",
             &(office.nodes[0].address("admin") + "/api/v1/audit/log/" + path),
             &headers,

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use tollbook_audit::hex;
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_kit::{assert_has, http, mock};
 
 use super::openapi::operations;
-use crate::tools::fixture::{ClusterFixture, assert_has, tool};
-use crate::web;
+use crate::tools::fixture::{ClusterFixture, tool};
 
 /// These requests need two-person approval.
 const WAIT: &str = r#"POST servers {"name":"t","url":"URL"}
@@ -116,7 +116,7 @@ fn try_every_route(choose_token: fn(&ClusterFixture, String) -> String) {
     office.run("credential set c --from env:VALUE", 0);
     office.user("gone", "reader");
     office.run("user remove gone", 0);
-    let url = web::serve(|_| web::response(200, "", ""));
+    let url = mock::serve(|_| mock::response(200, "", ""));
     office.run(
         &format!("destination add d --type http --url {url} --credential c"),
         0,
@@ -170,7 +170,7 @@ fn the_approver_sees_the_plan_and_the_token_works_only_after_approval() {
     let file = office.file("c.yaml", &"grants: {bot: {server: s, policy: open}}");
     let (said, id) = submit(&office, &format!("apply {file} --commit 4f2a9c1 {root}"));
     let token = said.lines().next().unwrap().strip_prefix("bot ").unwrap();
-    let call = || web::call(&(office.nodes[0].address("data") + "/mcp/s/"), token).status();
+    let call = || http::call(&(office.nodes[0].address("data") + "/mcp/s/"), token).status();
     assert_eq!(call(), 401);
     let shown = office.run(&format!("approval show {id} {bob}"), 0);
     assert_has(&shown, "+ grant bot  (widens access)");
@@ -267,12 +267,12 @@ fn a_session_does_not_pass_to_the_next_user_with_its_tokens_hash() {
     let base = office.nodes[0].address("admin");
     let origin = format!("Origin: {base}\r\nContent-Type: application/json\r\n");
     let body = json!({ "token": token }).to_string();
-    let begun = web::send("POST", &format!("{base}/api/v1/session"), &origin, &body);
+    let begun = http::send("POST", &format!("{base}/api/v1/session"), &origin, &body);
     let cookie = format!(
         "Cookie: {}\r\n",
         begun.header("set-cookie").split(';').next().unwrap()
     );
-    let me = || web::send("GET", &format!("{base}/api/v1/me"), &cookie, "").status();
+    let me = || http::send("GET", &format!("{base}/api/v1/me"), &cookie, "").status();
     assert_eq!(me(), 200);
     office.run("role remove ann", 0);
     let hash = hex(&Token::parse_as(TokenClass::Admin, &token).unwrap().hash().0);

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use regex::Regex;
 use serde_json::{Value, json};
 
+use tollbook_kit::{assert_has, http};
 use tollbook_policy::Schema;
 use tollbook_policy::json::{ProfileLimits, parse};
 
-use crate::tools::fixture::{ClusterFixture, always_asks, assert_has, request_in, tool};
-use crate::web;
+use crate::tools::fixture::{ClusterFixture, always_asks, request_in, tool};
 
 const DESCRIPTION: &str = include_str!("../../../../admin/openapi.json");
 /// Method, path and body, in an order in which each succeeds.
@@ -151,7 +151,7 @@ fn real_responses_match_the_openapi_description() {
             .expect(request);
         let (about, answer) = (
             &all[at].2,
-            web::send(method, &format!("{base}{path}"), &headers, body),
+            http::send(method, &format!("{base}{path}"), &headers, body),
         );
         let kind = answer.header("content-type").split(';').next().unwrap();
         let content = &about["responses"][answer.status().to_string()]["content"][kind];

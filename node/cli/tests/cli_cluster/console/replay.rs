@@ -4,8 +4,10 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::captured_node::hits;
-use crate::tools::fixture::{ClusterFixture, always_asks, assert_has, tool};
+use tollbook_kit::assert_has;
+
+use crate::secrets::hits;
+use crate::tools::fixture::{ClusterFixture, always_asks, tool};
 
 const KEEP: &str = "\n[rehearsal]\nkeep = \"7d\"\n";
 

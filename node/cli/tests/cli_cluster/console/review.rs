@@ -3,8 +3,9 @@
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::tools::fixture::{ClusterFixture, assert_has, tool};
-use crate::web;
+use tollbook_kit::{assert_has, mock};
+
+use crate::tools::fixture::{ClusterFixture, tool};
 
 fn up_to(amount: u32) -> Value {
     json!({"require": [{"conditions": [{"path": "args.amount", "op": "lte", "value": amount}]}]})
@@ -150,7 +151,7 @@ fn sso_rules_are_shown_in_their_order_with_their_policies() {
     office.server("s", &[json!([])]);
     office.apply("p", &json!({"pay": up_to(7_000_001)}));
     let rules = (0..11).map(|at| json!({"server": "s", "policy": "p", "owners": [at.to_string()]}));
-    let issuer = web::serve(|_| web::response(404, "", ""));
+    let issuer = mock::serve(|_| mock::response(404, "", ""));
     let provider = json!({"issuer": issuer, "client_id": "c", "owner": "email"});
     let sso = json!({"version": "1", "provider": provider, "grants": Vec::from_iter(rules)});
     let plan = office.run(
@@ -171,7 +172,7 @@ fn other_changes_show_what_they_affect_and_no_secret() {
     let agent = office.agent("s", &json!({}));
     server.lock().pages = vec![json!([tool("a", "Deletes.")])];
     agent.list();
-    let url = web::serve(|_| web::response(200, "", ""));
+    let url = mock::serve(|_| mock::response(200, "", ""));
     office.run(
         &format!("destination add d --type http --url {url} --credential c"),
         0,

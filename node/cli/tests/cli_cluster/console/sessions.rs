@@ -2,10 +2,12 @@
 
 use serde_json::{Value, json};
 
+use tollbook_kit::assert_has;
+use tollbook_kit::http::{self, Message};
+
 use super::openapi::assert_fits;
-use crate::captured_node::hits;
-use crate::tools::fixture::{ClusterFixture, assert_has, tool};
-use crate::web::{self, Message};
+use crate::secrets::hits;
+use crate::tools::fixture::{ClusterFixture, tool};
 
 /// A browser that has followed a link.
 struct Tab {
@@ -30,7 +32,7 @@ impl Tab {
         let ((method, path), cookie) = (route.split_once(' ').unwrap(), &self.cookie);
         let headers =
             format!("{origin}Cookie: a=b; {cookie}\r\nContent-Type: application/json\r\n");
-        web::send(method, &format!("{}/{path}", self.api), &headers, body)
+        http::send(method, &format!("{}/{path}", self.api), &headers, body)
     }
 
     fn ask(&self, route: &str, body: &str) -> Message {

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::tools::fixture::{ClusterFixture, assert_has};
+use tollbook_kit::assert_has;
+
+use crate::tools::fixture::ClusterFixture;
 
 fn up_to(most: u32) -> Value {
     let rule = json!({"conditions": [{"path": "args.n", "op": "lte", "value": most}]});
@@ -102,7 +104,7 @@ fn relaxing_two_person_approval_needs_approval_or_break_glass() {
         .take(10)
         .collect();
     office.nodes[0].kill();
-    office.nodes[0].serve();
+    office.nodes[0].restart();
     office.run(&format!("approval give {id} {ann}"), 5);
     office.run(&format!("approval give {id} {bob}"), 0);
     assert_eq!(office.json("policy second-person")["setting"], "loosens");

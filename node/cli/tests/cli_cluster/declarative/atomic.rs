@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::tools::fixture::{Agent, ClusterFixture, assert_has, eventually, tool};
+use tollbook_kit::{assert_has, eventually};
+
+use crate::tools::fixture::{Agent, ClusterFixture, tool};
 
 const CLIENTS: usize = 16;
 
@@ -89,7 +91,7 @@ fn chaos_an_apply_is_whole_or_absent_when_the_leader_is_killed() {
         let file = large_file(&office, &prefix);
         let leader = eventually(|| office.json("cluster status")["leader"].as_u64());
         let leader = usize::try_from(leader - 1).unwrap();
-        let mut command = crate::node::tollbook();
+        let mut command = tollbook_kit::tollbook();
         command
             .args(["apply", &file, "--dir"])
             .arg(&office.nodes[(leader + round % 2) % 3].dir);
@@ -97,7 +99,7 @@ fn chaos_an_apply_is_whole_or_absent_when_the_leader_is_killed() {
         thread::sleep(wait);
         office.nodes[leader].kill();
         let is_confirmed = apply.join().unwrap().status.success();
-        office.nodes[leader].serve();
+        office.nodes[leader].restart();
         // This commits an entry, which settles the fate of every earlier one.
         let settle = ["grant", "extend", "s"];
         eventually(|| {

@@ -3,8 +3,10 @@
 use std::fmt::Write as _;
 use std::fs;
 
+use tollbook_kit::assert_has;
+
 use super::{OPEN, stdout};
-use crate::tools::fixture::{ClusterFixture, assert_has};
+use crate::tools::fixture::ClusterFixture;
 
 const SERVER: &str = "servers:\n  s:\n    url: http://127.0.0.1:9/mcp\n";
 

@@ -3,7 +3,9 @@
 use regex::Regex;
 use serde_json::json;
 
-use crate::tools::fixture::{ClusterFixture, assert_has, tool};
+use tollbook_kit::assert_has;
+
+use crate::tools::fixture::{ClusterFixture, tool};
 
 const OPEN: &str = "{p: {document: {version: '1', default: allow}}}";
 const CLOSED: &str = "{p: {document: {version: '1'}}}";

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use tollbook_kit::http::{self, Message};
+use tollbook_kit::{assert_has, eventually, mock};
+
 use super::{Receiver, store, wait_until_exported};
-use crate::tools::fixture::{ClusterFixture, always_asks, assert_has, eventually, tool};
-use crate::web::{self, Message};
+use crate::tools::fixture::{ClusterFixture, always_asks, tool};
 
 /// Splunk's HTTP Event Collector, with indexer acknowledgment.
 #[derive(Default)]
@@ -45,7 +47,7 @@ fn export_to(
 ) -> (ClusterFixture, Arc<Mutex<Collector>>) {
     let (office, collector) = (ClusterFixture::of(1, ""), Arc::new(Mutex::new(collector)));
     let own = Arc::clone(&collector);
-    let url = web::serve(move |it| web::response(200, balance(it), &own.lock().respond(it)));
+    let url = mock::serve(move |it| mock::response(200, balance(it), &own.lock().respond(it)));
     store(&office, "hec", "token");
     let flags = "--type splunk --format raw --credential hec";
     office.run(&format!("destination add splunk {flags} --url {url}"), 0);
@@ -106,7 +108,7 @@ fn a_load_balancers_cookies_are_returned_replaced_and_deleted() {
 fn spans_that_a_collector_rejects_count_as_dropped() {
     let response = Arc::<Mutex<Value>>::default();
     let own = Arc::clone(&response);
-    let url = web::serve(move |_| web::response(200, "", &own.lock().to_string()));
+    let url = mock::serve(move |_| mock::response(200, "", &own.lock().to_string()));
     let office = ClusterFixture::of(1, &format!("[traces]\nendpoint = \"{url}\"\n"));
     office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
@@ -164,7 +166,7 @@ fn counters_have_help_texts_in_both_formats() {
         ("text/plain;version=0.0.4", "_total"),
     ] {
         let headers = format!("Authorization: Bearer {token}\r\nAccept: {accept}\r\n");
-        let page = web::send("GET", &format!("{url}/metrics"), &headers, "").body;
+        let page = http::send("GET", &format!("{url}/metrics"), &headers, "").body;
         let name = format!("process_cpu_seconds{suffix}");
         assert_has(
             &page,

@@ -2,9 +2,11 @@
 
 use serde_json::{Value, json};
 
+use tollbook_kit::http::{self, Message};
+use tollbook_kit::issuer::{Issuer, word};
+use tollbook_kit::mock;
+
 use super::fixture::{LOOPBACK, SsoFixture};
-use super::issuer::{Issuer, word};
-use crate::web::{self, Message};
 
 fn call(fixture: &SsoFixture, path: &str, tokens: &Value, tool: &str) -> Message {
     let headers = format!(
@@ -12,7 +14,7 @@ fn call(fixture: &SsoFixture, path: &str, tokens: &Value, tool: &str) -> Message
         word(&tokens["access_token"])
     );
     let body = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": tool}});
-    web::send("POST", &fixture.at(path), &headers, &body.to_string())
+    http::send("POST", &fixture.at(path), &headers, &body.to_string())
 }
 
 fn allow(fixture: &SsoFixture, servers: &[&str]) {
@@ -23,18 +25,18 @@ fn allow(fixture: &SsoFixture, servers: &[&str]) {
 #[test]
 fn one_sign_in_opens_what_the_rules_allow_now() {
     let fixture = SsoFixture::start(3, "");
-    let wiki = web::serve(|_| web::response(200, "", web::RESULT));
+    let wiki = mock::serve(|_| mock::response(200, "", mock::RESULT));
     fixture.admin(&["server", "add", "wiki", "--url", &wiki]);
     let opens = |tokens: &Value| {
-        ["shop_x", "wiki_x"].map(|tool| call(&fixture, "/mcp", tokens, tool).body == web::RESULT)
+        ["shop_x", "wiki_x"].map(|tool| call(&fixture, "/mcp", tokens, tool).body == mock::RESULT)
     };
     let (mut tokens, of_shop) = (fixture.sign_in("ann", ""), fixture.sign_in("ann", "shop"));
     assert_eq!(opens(&tokens), [true, false]);
     assert_eq!(
         call(&fixture, "/mcp/~search", &tokens, "shop_x").body,
-        web::RESULT
+        mock::RESULT
     );
-    assert_eq!(fixture.call("shop", &tokens).body, web::RESULT);
+    assert_eq!(fixture.call("shop", &tokens).body, mock::RESULT);
     assert_eq!(fixture.call("wiki", &tokens).status(), 401);
     allow(&fixture, &["shop", "wiki"]);
     let of_shop = fixture.refresh(&of_shop);
@@ -77,7 +79,7 @@ fn a_server_that_needs_the_users_account_says_where_to_connect_it() {
             "{refused:?}"
         );
     }
-    assert_eq!(call(&fixture, "/mcp", &tokens, "shop_x").body, web::RESULT);
+    assert_eq!(call(&fixture, "/mcp", &tokens, "shop_x").body, mock::RESULT);
     assert_eq!(fixture.browser("ann").go(&link, "no end").status(), 200);
     call(&fixture, "/mcp", &tokens, "own_x");
     assert_eq!(issuer.state().ran, ["ann"]);

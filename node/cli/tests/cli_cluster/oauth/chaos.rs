@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::json;
 
+use tollbook_kit::http::{self, Message};
+use tollbook_kit::issuer::word;
+use tollbook_kit::mock::RESULT;
+
 use super::fixture::SsoFixture;
-use super::issuer::word;
 use super::servers::connected;
-use crate::web::{self, Message, RESULT};
 
 fn sized<T>(short: T, full: T) -> T {
     if std::env::var_os("TOLLBOOK_CHAOS").is_some() {
@@ -84,7 +86,7 @@ fn under_load_a_token_is_renewed_once_in_its_life_and_no_call_fails() {
                 scope.spawn(move || {
                     let mut calls = 0;
                     while Instant::now() < end {
-                        assert_eq!(web::call(&endpoint, token).body, RESULT);
+                        assert_eq!(http::call(&endpoint, token).body, RESULT);
                         calls += 1;
                         sleep(Duration::from_millis(50));
                     }
@@ -158,7 +160,7 @@ fn kill(fixture: &mut SsoFixture, name: &str, death: CrashPoint) -> JoinHandle<(
         String::new()
     }));
     sleep(Duration::from_secs(1));
-    let call = web::begin_call(&fixture.endpoint(2, &grant), word(&grant["token"]));
+    let call = http::begin_call(&fixture.endpoint(2, &grant), word(&grant["token"]));
     match death {
         CrashPoint::Committed => assert_eq!(Message::read(&call).unwrap().body, RESULT),
         CrashPoint::Unanswered | CrashPoint::Unsent => {
@@ -167,7 +169,7 @@ fn kill(fixture: &mut SsoFixture, name: &str, death: CrashPoint) -> JoinHandle<(
     }
     fixture.nodes[2].kill();
     let check = std::thread::spawn(move || {
-        let answer = web::call(word(&grant["endpoint"]), word(&grant["token"]));
+        let answer = http::call(word(&grant["endpoint"]), word(&grant["token"]));
         let wanted = if death == CrashPoint::Unanswered {
             "signed out"
         } else {
@@ -183,6 +185,6 @@ fn kill(fixture: &mut SsoFixture, name: &str, death: CrashPoint) -> JoinHandle<(
             (_, times) => panic!("{death:?}: the issuer was asked at {times:?}"),
         }
     });
-    fixture.nodes[2].serve();
+    fixture.nodes[2].restart();
     check
 }

@@ -3,10 +3,12 @@
 use base64ct::{Base64, Encoding as _};
 use serde_json::{Value, json};
 
-use super::browser::{encoded, query};
+use tollbook_kit::browser::{encoded, query};
+use tollbook_kit::http;
+use tollbook_kit::issuer::word;
+use tollbook_kit::mock::{self, RESULT};
+
 use super::fixture::{CALLBACK, SsoFixture, VERIFIER};
-use super::issuer::word;
-use crate::web::{self, RESULT};
 
 /// Opens `address` in a browser and returns the query of the final redirect.
 fn back_from(fixture: &SsoFixture, address: &str) -> Value {
@@ -25,7 +27,7 @@ fn without_resource_the_server_is_the_only_one_or_that_of_the_scope_or_the_users
         let tokens = fixture.redeem(back, &json!({}));
         ["shop", "wiki"].map(|server| fixture.call(server, &tokens).body == RESULT)
     };
-    let wiki = web::serve(|_| web::response(200, "", RESULT));
+    let wiki = mock::serve(|_| mock::response(200, "", RESULT));
     fixture.admin(&["server", "add", "wiki", "--url", &wiki]);
     let (url, without) = (&fixture.sso_urls[0], json!({ "resource": null }));
     for changes in [&without, &json!({ "resource": format!("{url}/") })] {
@@ -35,7 +37,7 @@ fn without_resource_the_server_is_the_only_one_or_that_of_the_scope_or_the_users
 
     let rule = |server| json!({ "server": server, "policy": "all" });
     fixture.apply(&json!({ "grants": [rule("shop"), rule("wiki")] }));
-    let refused = web::call(&fixture.at("/mcp/wiki"), "none");
+    let refused = http::call(&fixture.at("/mcp/wiki"), "none");
     let scope = refused.header("www-authenticate").split('"').nth(3);
     let address = fixture.address("", &json!({ "resource": null, "scope": scope }));
     assert_eq!(opens(&back_from(&fixture, &address)), [false, true]);
@@ -91,7 +93,7 @@ fn a_long_state_comes_back_whole_and_leaves_no_cookie() {
 fn token_requests_may_name_the_client_in_a_header_and_may_be_json() {
     let fixture = SsoFixture::start(1, "");
     let ask = |headers: &str, body: &str| -> Value {
-        web::send("POST", &fixture.at("/token"), headers, body)
+        http::send("POST", &fixture.at("/token"), headers, body)
             .body
             .parse()
             .unwrap()
@@ -123,7 +125,7 @@ fn metadata_are_also_where_older_clients_look() {
         ("oauth-protected-resource", "resource"),
         ("oauth-authorization-server/mcp/shop", "issuer"),
     ] {
-        let found = web::send("GET", &fixture.at(&format!("/.well-known/{path}")), "", "");
+        let found = http::send("GET", &fixture.at(&format!("/.well-known/{path}")), "", "");
         assert_eq!(
             found.body.parse::<Value>().unwrap()[field],
             fixture.sso_urls[0]
@@ -177,7 +179,7 @@ fn a_prefix_allows_paths_below_it_on_its_host_and_a_refused_address_is_named() {
 fn the_public_address_may_have_a_path_which_a_proxy_removes_or_leaves() {
     let url = "http://127.0.0.1:9/tools/tollbook";
     let fixture = SsoFixture::start(1, &format!("url = \"{url}/\"\n"));
-    let get = |path: &str| web::send("GET", &fixture.at(path), "", "");
+    let get = |path: &str| http::send("GET", &fixture.at(path), "", "");
     for (path, field, value) in [
         (
             "/.well-known/oauth-authorization-server/tools/tollbook",
@@ -231,7 +233,7 @@ fn the_public_address_may_have_a_path_which_a_proxy_removes_or_leaves() {
     let tokens = fixture.redeem(&back, &json!({}));
     for path in ["/mcp/shop", "/tools/tollbook/mcp/shop"] {
         assert_eq!(
-            web::call(&fixture.at(path), word(&tokens["access_token"])).body,
+            http::call(&fixture.at(path), word(&tokens["access_token"])).body,
             RESULT
         );
     }

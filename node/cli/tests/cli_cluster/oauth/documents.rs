@@ -7,22 +7,21 @@ use serde_json::{Value, json};
 
 use tollbook_base::clock::Clock;
 use tollbook_identity::oauth::random::random_text;
+use tollbook_kit::issuer::{with, word};
+use tollbook_kit::{assert_has, http, mock};
 use tollbook_upstream::jws::JwsKey;
 
 use super::dpop::new_key;
 use super::fixture::{CALLBACK, SsoFixture};
-use super::issuer::{with, word};
-use crate::tools::fixture::assert_has;
-use crate::web;
 
 /// Serves a metadata document with `headers` as the fixture's client. Returns its mutable fields.
 fn publish(fixture: &mut SsoFixture, headers: &'static str, fields: Value) -> Arc<Mutex<Value>> {
     let fields = Arc::new(Mutex::new(fields));
     let served = Arc::clone(&fields);
-    fixture.client = web::serve(move |request| {
+    fixture.client = mock::serve(move |request| {
         let id = format!("http://{}/client", request.header("host"));
         let usual = json!({ "client_id": id, "redirect_uris": [CALLBACK] });
-        web::response(200, headers, &with(usual, &served.lock()).to_string())
+        mock::response(200, headers, &with(usual, &served.lock()).to_string())
     }) + "/client";
     fields
 }
@@ -34,7 +33,7 @@ fn start() -> SsoFixture {
 }
 
 fn consent_page(fixture: &SsoFixture) -> String {
-    web::send("GET", &fixture.address("shop", &json!({})), "", "").body
+    http::send("GET", &fixture.address("shop", &json!({})), "", "").body
 }
 
 #[test]
@@ -112,13 +111,13 @@ fn a_confidential_client_needs_a_new_assertion_for_each_request() {
     assert_eq!(without_id("/token", json!({}))["error"], "invalid_grant");
     assert_has(&without_id("/token", first).to_string(), "used before");
     without_id("/revoke", json!({}));
-    assert_eq!(fixture.call("shop", &tokens).body, web::RESULT);
+    assert_eq!(fixture.call("shop", &tokens).body, mock::RESULT);
 
     // A new key works although the document is cached.
     let set = json!({ "keys": [other.published()] }).to_string();
-    fields.lock()["jwks_uri"] = web::serve(move |_| web::response(200, "", &set)).into();
+    fields.lock()["jwks_uri"] = mock::serve(move |_| mock::response(200, "", &set)).into();
     let next = without_id("/token", assertion(&fixture, &other, &usual));
-    assert_eq!(fixture.call("shop", &next).body, web::RESULT);
+    assert_eq!(fixture.call("shop", &next).body, mock::RESULT);
     without_id("/revoke", assertion(&fixture, &other, &usual));
     assert_eq!(fixture.call("shop", &next).status(), 401);
 }

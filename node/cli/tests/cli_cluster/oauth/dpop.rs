@@ -1,17 +1,17 @@
 //! Tokens that are bound to a client's key (RFC 9449).
 
-use http::Method;
+use ::http::Method;
 use serde_json::{Value, json};
 
 use tollbook_base::clock::Clock;
 use tollbook_identity::oauth::dpop::prove;
+use tollbook_kit::browser::{encoded, query};
+use tollbook_kit::issuer::word;
+use tollbook_kit::mock::RESULT;
+use tollbook_kit::{assert_has, eventually, http};
 use tollbook_upstream::jws::JwsKey;
 
-use super::browser::{encoded, query};
 use super::fixture::{CALLBACK, SsoFixture, VERIFIER};
-use super::issuer::word;
-use crate::tools::fixture::{assert_has, eventually};
-use crate::web::{self, RESULT};
 
 const CALL: &str = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}"#;
 
@@ -27,7 +27,7 @@ fn proof(fixture: &SsoFixture, key: &JwsKey, path: &str, token: Option<&str>) ->
 }
 
 fn ask_for_tokens(fixture: &SsoFixture, proof: &str, form: &Value) -> Value {
-    web::send("POST", &fixture.at("/token"), proof, &encoded(form))
+    http::send("POST", &fixture.at("/token"), proof, &encoded(form))
         .body
         .parse()
         .unwrap()
@@ -51,7 +51,7 @@ fn a_bound_token_needs_its_key_and_each_proof_works_once_in_the_whole_cluster() 
     let call = |proof: &str| {
         let headers =
             format!("Authorization: DPoP {token}\r\nContent-Type: application/json\r\n{proof}");
-        web::send("POST", &fixture.at("/mcp/shop"), &headers, CALL).body
+        http::send("POST", &fixture.at("/mcp/shop"), &headers, CALL).body
     };
     let once = proof(&fixture, &key, "/mcp/shop", Some(token));
     let bodies = std::thread::scope(|scope| {
@@ -110,7 +110,7 @@ fn proofs_are_ignored_by_default_and_can_be_required() {
     assert_eq!(tokens["token_type"], "Bearer", "{tokens}");
     let fixture = SsoFixture::start(1, "require_dpop = true");
     assert_eq!(sign_in(&fixture, "")["error"], "invalid_dpop_proof");
-    let refused = web::call(&fixture.at("/mcp/shop"), "tbo_any");
+    let refused = http::call(&fixture.at("/mcp/shop"), "tbo_any");
     let challenges = refused.headers("www-authenticate");
     assert_has(challenges[0], "resource_metadata=");
     assert_has(challenges[1], "DPoP error=");

@@ -9,11 +9,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::browser::{Browser, encoded, query};
-use super::issuer::{Issuer, SECRET, challenge, with, word};
-use crate::captured_node::{CapturedNode, hits};
-use crate::node::tollbook;
-use crate::web::{self, Message};
+use tollbook_kit::browser::{Browser, encoded, query};
+use tollbook_kit::http::{self, Message};
+use tollbook_kit::issuer::{Issuer, SECRET, challenge, with, word};
+use tollbook_kit::{Node, mock, tollbook};
+
+use crate::secrets::hits;
 
 pub(super) const CALLBACK: &str = "http://localhost:8787/callback";
 pub(super) const VERIFIER: &str = "verifier-of-the-client-0123456789-abcdefghij";
@@ -21,7 +22,7 @@ pub(super) const ALWAYS_ASKS: &str = r#"account_check = "1ms""#;
 pub(super) const LOOPBACK: &str = "--auth-network=127.0.0.0/8";
 
 pub(super) struct SsoFixture {
-    pub(super) nodes: Vec<CapturedNode>,
+    pub(super) nodes: Vec<Node>,
     /// The nodes' SSO listeners. The first one is the public address.
     pub(super) sso_urls: Vec<String>,
     pub(super) provider: Issuer,
@@ -32,7 +33,7 @@ pub(super) struct SsoFixture {
 }
 
 /// The URL of the node's SSO listener, from its latest start.
-pub(super) fn listener(node: &CapturedNode) -> String {
+pub(super) fn listener(node: &Node) -> String {
     let log = node.log();
     let (_, rest) = log.rsplit_once("which this node serves on ").unwrap();
     format!("http://{}", rest.lines().next().unwrap())
@@ -44,30 +45,10 @@ impl SsoFixture {
     pub(super) fn start(count: usize, more: &str) -> Self {
         let home = TempDir::new().unwrap();
         let settings = format!("\n[people]\nlisten = \"127.0.0.1:0\"\n{more}\n");
-        let mut nodes = vec![CapturedNode::start(
-            home.path().join("n0"),
-            &["init"],
-            &settings,
-        )];
-        let settings = format!("{settings}url = \"{}\"\n", listener(&nodes[0]));
-        for number in 1..count {
-            let (name, file) = (format!("n{number}"), home.path().join("join"));
-            fs::write(&file, nodes[0].run_with(&["cluster", "token"], "").stdout).unwrap();
-            let join = [
-                "join",
-                &nodes[0].address("peer"),
-                "--name",
-                &name,
-                "--token-file",
-                file.to_str().unwrap(),
-            ];
-            nodes.push(CapturedNode::start(
-                home.path().join(&name),
-                &join,
-                &settings,
-            ));
-            nodes[0].json(&["cluster", "promote", &name]);
-        }
+        let builder = Node::builder().captured().settings(&settings);
+        let first = builder.create(home.path().join("n0"), &["init"]);
+        let settings = format!("{settings}url = \"{}\"\n", listener(&first));
+        let nodes = builder.settings(&settings).cluster(first, count);
         let mut fixture = Self {
             sso_urls: nodes.iter().map(listener).collect(),
             nodes,
@@ -80,7 +61,7 @@ impl SsoFixture {
             let policy = fixture.file(&json!({ "version": "1", "default": default }));
             fixture.admin(&["policy", "apply", name, &policy]);
         }
-        let shop = web::serve(|_| web::response(200, "", web::RESULT));
+        let shop = mock::serve(|_| mock::response(200, "", mock::RESULT));
         fixture.admin(&["server", "add", "shop", "--url", &shop]);
         fixture.nodes[0].run_with(
             &["credential", "set", "sign-in", "--from=env:VALUE"],
@@ -129,7 +110,7 @@ impl SsoFixture {
 
     pub(super) fn register(&self, name: &str, addresses: &[&str]) -> Value {
         let wish = json!({ "client_name": name, "redirect_uris": addresses });
-        web::send("POST", &self.at("/register"), "", &wish.to_string())
+        http::send("POST", &self.at("/register"), "", &wish.to_string())
             .body
             .parse()
             .unwrap()
@@ -160,7 +141,7 @@ impl SsoFixture {
 
     pub(super) fn post(&self, path: &str, form: &Value) -> Value {
         let form = with(json!({ "client_id": self.client }), form);
-        let answer: Value = web::send("POST", &self.at(path), "", &encoded(&form))
+        let answer: Value = http::send("POST", &self.at(path), "", &encoded(&form))
             .body
             .parse()
             .unwrap();
@@ -207,7 +188,7 @@ impl SsoFixture {
         let token = tokens["access_token"]
             .as_str()
             .unwrap_or_else(|| panic!("{tokens}"));
-        web::call(&self.at(&format!("/mcp/{server}")), token)
+        http::call(&self.at(&format!("/mcp/{server}")), token)
     }
 
     /// Adds a server and returns a grant for it with a static token.
@@ -234,7 +215,7 @@ impl SsoFixture {
     }
 
     pub(super) fn call_by(&self, grant: &Value) -> Message {
-        let answer = web::call(word(&grant["endpoint"]), word(&grant["token"]));
+        let answer = http::call(word(&grant["endpoint"]), word(&grant["token"]));
         self.nodes[0].note(answer.body.as_bytes());
         answer
     }
@@ -265,10 +246,10 @@ impl SsoFixture {
                 writeln!(child.stdin.take().unwrap(), "\n {to}\r").unwrap();
             } else {
                 assert_eq!(
-                    web::send("GET", &to.replace("state=", "state=x"), "", "").status(),
+                    http::send("GET", &to.replace("state=", "state=x"), "", "").status(),
                     400
                 );
-                assert_eq!(web::send("GET", to, "", "").status(), 200);
+                assert_eq!(http::send("GET", to, "", "").status(), 200);
             }
         }
         stderr.read_to_string(&mut said).unwrap();

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::browser::{encoded, form};
+use tollbook_kit::browser::{encoded, form};
+use tollbook_kit::issuer::Issuer;
+use tollbook_kit::mock::{self, RESULT};
+use tollbook_kit::text;
+
 use super::fixture::{LOOPBACK, SsoFixture};
-use super::issuer::Issuer;
 use super::providers::responds;
 use super::servers::connected;
-use crate::node::text;
-use crate::web::{self, RESULT};
 
 /// Checks that a call succeeds, both before and after the access token expires.
 fn calls_and_renews(fixture: &SsoFixture, issuer: &Issuer, grant: &Value) {
@@ -43,7 +44,7 @@ fn deviations_with_a_clear_meaning_are_accepted() {
         issuer.state().front = Some(Arc::new(move |_, own| {
             let tokens: Value = own().split_once("\r\n\r\n").unwrap().1.parse().unwrap();
             let nested = json!({ "ok": true, "authed_user": tokens }).to_string();
-            web::response(200, "", &if is_form { encoded(&tokens) } else { nested })
+            mock::response(200, "", &if is_form { encoded(&tokens) } else { nested })
         }));
         calls_and_renews(&fixture, &issuer, &grant);
     }
@@ -65,7 +66,7 @@ fn client_credentials_are_sent_where_the_issuer_expects_them() {
             let has_id = form(&request.body)["client_id"].is_string();
             let refusal = json!({ "error": code, "error_description": "about client_id" });
             if request.target() == "/token" && has_id != wants_id {
-                web::response(400, "", &refusal.to_string())
+                mock::response(400, "", &refusal.to_string())
             } else {
                 own()
             }
@@ -98,8 +99,8 @@ fn a_registration_is_kept_only_while_users_need_it_and_the_issuer_knows_it() {
     fixture.apply(&json!({ "grants": [{ "server": "s", "policy": "all" }] }));
     let client_after_connecting = |has_forgotten: bool| {
         issuer.state().front = Some(Arc::new(move |request, own| match request.target() {
-            "/register" => web::response(201, "", r#"{"client_id":"new"}"#),
-            "/token" if has_forgotten => web::response(401, "", r#"{"error":"invalid_client"}"#),
+            "/register" => mock::response(201, "", r#"{"client_id":"new"}"#),
+            "/token" if has_forgotten => mock::response(401, "", r#"{"error":"invalid_client"}"#),
             _ => own(),
         }));
         let shown = fixture.admin(&["server", "connect-oauth", "s", "--each-owner", LOOPBACK]);

@@ -6,10 +6,9 @@ use std::process::{Command, Stdio};
 use regex::Regex;
 use serde_json::{Value, json};
 
+use tollbook_kit::{assert_has, eventually, http, text, tollbook};
+
 use super::fixture::{ALWAYS_ASKS, SsoFixture};
-use crate::node::{text, tollbook};
-use crate::tools::fixture::{assert_has, eventually};
-use crate::web;
 
 /// A command on a user's own machine, which has no data directory.
 fn as_user(fixture: &SsoFixture, user: &str, line: &str) -> Command {
@@ -44,7 +43,7 @@ fn login(fixture: &SsoFixture, user: &str, flags: &str) -> (i32, String) {
         .browser(user)
         .go(said.lines().last().unwrap(), "/callback");
     if flags.is_empty() {
-        web::send("GET", page.header("location"), "", "");
+        http::send("GET", page.header("location"), "", "");
     } else {
         let code = Regex::new("<code>(.+?)</code>")
             .unwrap()
@@ -114,7 +113,7 @@ fn a_pasted_code_works_and_the_token_ends_with_logout_or_the_account() {
     assert_eq!(run(&fixture, "ann", "logout").0, 0);
     let bearer = format!("Authorization: Bearer {}\r\n", token.trim());
     let url = fixture.nodes[0].address("admin") + "/api/v1/servers";
-    assert_eq!(web::send("GET", &url, &bearer, "").status(), 401);
+    assert_eq!(http::send("GET", &url, &bearer, "").status(), 401);
     fixture.provider.state().closed.insert("bob".to_owned());
     eventually(|| (run(&fixture, "bob", "server list").0 == 5).then_some(()));
     assert!(!fixture.admin(&["role", "list"]).to_string().contains("bob"));

@@ -5,13 +5,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
+use tollbook_kit::issuer::{Issuer, SECRET, word};
+use tollbook_kit::mock;
+
 use super::fixture::{ALWAYS_ASKS, SsoFixture};
-use super::issuer::{Issuer, SECRET, word};
-use crate::web;
 
 /// Makes the issuer give this response at one path.
 pub(super) fn responds(issuer: &Issuer, path: &'static str, status: u16, body: &Value) {
-    let response = web::response(status, "", &body.to_string());
+    let response = mock::response(status, "", &body.to_string());
     issuer.state().front = Some(Arc::new(move |request, own| {
         if request.target() == path {
             response.clone()
@@ -55,7 +56,7 @@ fn a_trailing_slash_in_the_issuer_and_small_clock_skew_are_tolerated() {
     fixture.provider.state().habits =
         json!({ "metadata": { "issuer": "URL/" }, "claims": { "nbf": ahead } });
     let tokens = fixture.sign_in("ann", "shop");
-    assert_eq!(fixture.call("shop", &tokens).body, web::RESULT);
+    assert_eq!(fixture.call("shop", &tokens).body, mock::RESULT);
     // The administrator adds the slash too, which must not change any user's account.
     let issuer = format!("{}/", fixture.provider.url);
     fixture.apply(&json!({ "provider": { "issuer": issuer } }));
@@ -310,7 +311,7 @@ fn tokens_that_list_hundreds_of_groups_are_stored_renewed_and_sealed_again() {
     fixture.admin(&["seal", "rotate"]);
     assert_eq!(
         fixture.call("shop", &fixture.refresh(&tokens)).body,
-        web::RESULT
+        mock::RESULT
     );
     // One provider refresh for redeeming the code, and one for the client's refresh.
     assert_eq!(fixture.provider.renewals(), 2);

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::browser::query;
+use tollbook_kit::browser::query;
+use tollbook_kit::issuer::{Issuer, word};
+use tollbook_kit::{Node, http, text, tollbook};
+
 use super::fixture::{CALLBACK, LOOPBACK, SsoFixture};
-use super::issuer::{Issuer, word};
-use crate::node::{Node, text, tollbook};
-use crate::web;
 
 fn cases(kind: &str) -> Vec<Value> {
     let all: Value = include_str!("refusals.json").parse().unwrap();
@@ -40,7 +40,7 @@ fn wrong_requests_of_clients_and_wrong_answers_of_the_provider_store_nothing() {
         );
     }
     let twice = fixture.address("shop", &json!({})) + "&redirect_uri=x";
-    assert_eq!(web::send("GET", &twice, "", "").status(), 400);
+    assert_eq!(http::send("GET", &twice, "", "").status(), 400);
     assert_eq!(
         fixture.register("x", &["https://other.example/"])["error"],
         "invalid_redirect_uri"
@@ -118,7 +118,7 @@ fn consent_counts_once_and_in_its_own_browser_only() {
 fn an_anonymous_flood_is_rate_limited_and_does_not_block_refreshes() {
     let fixture = SsoFixture::start(1, "requests_per_second = 10");
     let tokens = fixture.sign_in("ann", "shop");
-    let mut answers = (0..1000).map(|_| web::send("POST", &fixture.at("/register"), "", "{}"));
+    let mut answers = (0..1000).map(|_| http::send("POST", &fixture.at("/register"), "", "{}"));
     assert_eq!(
         answers
             .find(|answer| answer.status() == 429)

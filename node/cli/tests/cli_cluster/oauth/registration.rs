@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use tollbook_kit::issuer::{Issuer, SECRET};
+use tollbook_kit::{assert_has, http, mock, text};
+
 use super::fixture::{LOOPBACK, SsoFixture};
-use super::issuer::{Issuer, SECRET};
 use super::providers::responds;
-use crate::node::text;
-use crate::tools::fixture::assert_has;
-use crate::web;
 
 const YEAR_2100: u64 = 4_102_444_800;
 
@@ -38,7 +37,7 @@ fn the_gateway_registers_with_a_method_that_the_issuer_takes_and_that_lasts() {
                 "client_secret_expires_at": ends,
             });
             let status = if method == refused { 400 } else { 201 };
-            web::response(status, "", &made.to_string())
+            mock::response(status, "", &made.to_string())
         }));
         fixture.add(name, &issuer.server, &[]);
         let shown = fixture.admin(&["server", "connect-oauth", name, "--each-owner", LOOPBACK]);
@@ -66,7 +65,7 @@ fn an_expiring_secret_is_announced_and_connecting_again_replaces_it() {
         let node = &fixture.nodes[0];
         let token = std::fs::read_to_string(node.dir.join("admin.token")).unwrap();
         let bearer = format!("Authorization: Bearer {}\r\n", token.trim());
-        let metrics = web::send("GET", &(node.address("admin") + "/metrics"), &bearer, "");
+        let metrics = http::send("GET", &(node.address("admin") + "/metrics"), &bearer, "");
         let line = format!("tokens_expiring{{kind=\"oauth\"}} {}", u8::from(is_near));
         assert_has(&metrics.body, &line);
         fixture.sign_in("ann", "s");

@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use tollbook_kit::issuer::{Issuer, word};
+use tollbook_kit::mock::{self, RESULT};
+use tollbook_kit::text;
+
 use super::fixture::{LOOPBACK, SsoFixture};
-use super::issuer::{Issuer, word};
-use crate::node::text;
-use crate::web::{self, RESULT};
 
 /// Adds a server and connects it with OAuth. Returns its issuer and a grant for it.
 pub(super) fn connected(fixture: &SsoFixture, name: &str, habits: Value) -> (Issuer, Value) {
@@ -120,7 +121,7 @@ fn neither_a_failing_issuer_nor_a_refusing_server_causes_a_renewal_for_each_call
     issuer.state().habits = json!({});
     issuer.state().front = Some(Arc::new(move |_, own| {
         match counted.fetch_add(1, Ordering::Relaxed) {
-            0 | 1 => web::response(500, "", ""),
+            0 | 1 => mock::response(500, "", ""),
             _ => own(),
         }
     }));

@@ -11,26 +11,27 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::browser::query;
+use tollbook_kit::browser::query;
+use tollbook_kit::http::{self, Message};
+use tollbook_kit::issuer::word;
+use tollbook_kit::mock::{self, RESULT};
+use tollbook_kit::{Node, tollbook};
+
 use super::fixture::{ALWAYS_ASKS, CALLBACK, SsoFixture, listener};
-use super::issuer::word;
-use crate::captured_node::CapturedNode;
-use crate::node::tollbook;
-use crate::web::{self, Message, RESULT};
 
 #[test]
 fn each_known_client_signs_in_with_another_node_at_each_step_and_all_share_one_grant() {
     let fixture = SsoFixture::start(3, "");
     let (url, refused) = (
         &fixture.sso_urls[0],
-        web::call(&fixture.at("/mcp/shop/"), "none"),
+        http::call(&fixture.at("/mcp/shop/"), "none"),
     );
     let metadata = refused
         .header("www-authenticate")
         .split('"')
         .nth(1)
         .unwrap();
-    let resource: Value = web::send("GET", metadata, "", "").body.parse().unwrap();
+    let resource: Value = http::send("GET", metadata, "", "").body.parse().unwrap();
     assert_eq!(resource["resource"], format!("{url}/mcp/shop/"));
     assert_eq!(resource["authorization_servers"], json!([url]));
 
@@ -97,19 +98,19 @@ fn each_token_opens_its_own_listener_and_its_own_server_and_nothing_else() {
     let other = fixture.add("other", &fixture.provider.server, &[]);
     assert_eq!(fixture.call("other", &last).status(), 401);
     assert_eq!(
-        web::call(&fixture.at("/mcp/other"), word(&other["token"])).status(),
+        http::call(&fixture.at("/mcp/other"), word(&other["token"])).status(),
         401
     );
     assert_eq!(
-        web::call(&fixture.at("/mcp/shop"), word(&last["refresh_token"])).status(),
+        http::call(&fixture.at("/mcp/shop"), word(&last["refresh_token"])).status(),
         401
     );
     assert_eq!(
-        web::call(word(&grants[0]["endpoint"]), word(&last["access_token"])).status(),
+        http::call(word(&grants[0]["endpoint"]), word(&last["access_token"])).status(),
         401
     );
     let at_data = fixture.nodes[0].address("data") + "/.well-known/oauth-authorization-server";
-    assert_eq!(web::send("GET", &at_data, "", "").status(), 404);
+    assert_eq!(http::send("GET", &at_data, "", "").status(), 404);
     let rotated = fixture.nodes[0].run_with(&["grant", "rotate", word(&grants[0]["id"])], "");
     assert_eq!(rotated.status.code(), Some(6));
     fixture.finish(&[]);
@@ -212,7 +213,7 @@ fn each_refresh_applies_the_rules_to_the_current_groups() {
 fn a_provider_outage_blocks_users_only_after_the_grace_and_ends_no_sign_in() {
     let fixture = SsoFixture::start(1, ALWAYS_ASKS);
     let tokens = fixture.sign_in("ann", "shop");
-    fixture.provider.state().front = Some(Arc::new(|_, _| web::response(503, "", "")));
+    fixture.provider.state().front = Some(Arc::new(|_, _| mock::response(503, "", "")));
     let tokens = fixture.refresh(&tokens);
     assert_eq!(fixture.call("shop", &tokens).status(), 200);
     fixture.apply(&json!({ "grace": "1ms" }));
@@ -266,11 +267,12 @@ fn name_bindings_and_blocked_users_survive_a_restore() {
         "--seal-key",
         key.to_str().unwrap(),
     ];
-    fixture.nodes = vec![CapturedNode::start(
-        fixture.home.path().join("new"),
-        &restore,
-        sso_urls,
-    )];
+    fixture.nodes = vec![
+        Node::builder()
+            .captured()
+            .settings(sso_urls)
+            .create(fixture.home.path().join("new"), &restore),
+    ];
     fixture.sso_urls = vec![listener(&fixture.nodes[0])];
     fixture.client = word(&fixture.register("Agent", &[CALLBACK])["client_id"]).to_owned();
 
@@ -313,7 +315,7 @@ fn a_stream_outlasts_its_access_token_and_ends_with_the_account() {
     let _of_inventory = server.accept().unwrap();
     let (send, accepted) = std::sync::mpsc::sync_channel(1);
     std::thread::spawn(move || send.send(server.accept().unwrap().0));
-    let mut stream = web::begin("GET", &fixture.at("/mcp/shop"), &headers, "");
+    let mut stream = http::begin("GET", &fixture.at("/mcp/shop"), &headers, "");
     let mut upstream = accepted.recv_timeout(Duration::from_secs(30)).unwrap();
     Message::read(&upstream).unwrap();
     write!(
@@ -342,10 +344,10 @@ fn a_stream_outlasts_its_access_token_and_ends_with_the_account() {
 #[test]
 fn a_client_is_known_by_its_document_only_from_a_named_host() {
     let fixture = SsoFixture::start(1, "");
-    let id = web::serve(|request| {
+    let id = mock::serve(|request| {
         let id = format!("http://{}/client", request.header("host"));
         let document = json!({ "client_id": id, "redirect_uris": ["http://localhost/callback"] });
-        web::response(200, "", &document.to_string())
+        mock::response(200, "", &document.to_string())
     }) + "/client";
     let go = |id: &str| {
         fixture.browser("ann").go(

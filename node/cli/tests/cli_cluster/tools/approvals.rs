@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use super::fixture::{
-    ClusterFixture, always_asks, assert_has, eventually, message_in, request_in, tool,
-};
-use crate::captured_node::{CapturedNode, hits};
+use tollbook_kit::{Node, assert_has, eventually};
+
+use super::fixture::{ClusterFixture, always_asks, message_in, request_in, tool};
+use crate::secrets::hits;
 
 #[test]
 fn only_another_approver_decides_and_the_call_passes_once() {
@@ -74,7 +74,7 @@ fn pending_arguments_are_encrypted_and_survive_a_crash_and_rotation_but_not_eras
     office.nodes[0].write_all();
     office.nodes[0].kill();
     assert!(hits(office.home.path(), &[value.to_owned()]).is_empty());
-    office.nodes[0].serve();
+    office.nodes[0].restart();
     // The second rotation succeeds only once the original key has been retired.
     for _ in 0..2 {
         eventually(|| {
@@ -134,7 +134,7 @@ fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
         "--dir",
         dir.to_str().unwrap(),
     ];
-    office.nodes[0] = CapturedNode::start(dir.clone(), &restore, "");
+    office.nodes[0] = Node::builder().captured().create(dir.clone(), &restore);
     assert_has(&office.run(&give, 6), "no such approval request");
     assert_ne!(
         request_in(&agent.at(&office.nodes[0]).call("a", &json!({}))),
@@ -227,7 +227,10 @@ fn an_approval_is_bound_to_passed_headers_and_outlasts_a_forgotten_session() {
     );
     office.run(&format!("approval give {id} {bob}"), 0);
     assert_ne!(request_in(&call("live", 2)), id);
-    let ran = std::mem::replace(&mut server.lock().answer, crate::web::response(404, "", ""));
+    let ran = std::mem::replace(
+        &mut server.lock().answer,
+        tollbook_kit::mock::response(404, "", ""),
+    );
     assert_has(&call("test", 3), "no such session");
     server.lock().answer = ran;
     assert_has(&call("test", 4), r#""text":"ran""#);

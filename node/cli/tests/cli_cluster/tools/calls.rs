@@ -7,13 +7,10 @@ use serde_json::{Value, json};
 use tollbook_audit::commitment::commit;
 use tollbook_audit::dir::Records;
 use tollbook_audit::{hex, unhex};
+use tollbook_kit::{assert_has, eventually, http, text, tollbook};
 
-use super::fixture::{
-    Agent, ClusterFixture, always_asks, assert_has, eventually, request_in, tool,
-};
+use super::fixture::{Agent, ClusterFixture, always_asks, request_in, tool};
 use crate::console::openapi::assert_fits;
-use crate::node::{text, tollbook};
-use crate::web;
 
 const IBAN: &str = "DE02-canary";
 
@@ -151,7 +148,7 @@ fn every_node_gives_an_auditor_payloads_that_open_their_commitments() {
             let url = office.nodes[node].address("admin") + "/api/v1/audit/" + route;
             let headers =
                 format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
-            let whole = io::read_to_string(web::begin("POST", &url, &headers, body)).unwrap();
+            let whole = io::read_to_string(http::begin("POST", &url, &headers, body)).unwrap();
             assert!(whole.ends_with("0\r\n\r\n"), "{whole}");
             // HTTP chunks end at line ends, so this filter removes the chunk framing.
             Vec::from_iter(whole.lines().filter(|line| line.starts_with('{'))).join("\n")
@@ -222,7 +219,7 @@ fn an_auditor_signs_in_to_the_console_and_survives_a_restore() {
     );
     let headers = format!("Origin: {base}\r\nContent-Type: application/json\r\n");
     let (url, body) = (format!("{base}/api/v1/session"), json!({"token": token}));
-    let session = web::send("POST", &url, &headers, &body.to_string());
+    let session = http::send("POST", &url, &headers, &body.to_string());
     assert_has(&session.body, r#""role":"auditor""#);
 
     let home = office.home.path();

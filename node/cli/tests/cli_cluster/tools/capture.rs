@@ -13,12 +13,11 @@ use tollbook_control::dir::Dir;
 use tollbook_control::payload::{Decryptor, PayloadOf};
 use tollbook_daemon::offline::backup::read_state;
 use tollbook_daemon::offline::restore::RestoreKey;
+use tollbook_kit::{assert_has, eventually};
 use tollbook_state::{State, StoredDayKey};
 
-use super::fixture::{
-    Agent, ClusterFixture, assert_has, content, events, eventually, result, tool, whole,
-};
-use crate::captured_node::hits;
+use super::fixture::{Agent, ClusterFixture, content, events, result, tool, whole};
+use crate::secrets::hits;
 
 const ARGUMENT: &str = "cAn4ry/aRg+Qx81?zzWm30";
 const RESULT: &str = "cAn4ry/rEs+Lk55?ttHe72";
@@ -203,7 +202,7 @@ fn a_node_that_cannot_encrypt_forwards_nothing_that_must_be_captured() {
     let agent = agent_with(&office, &json!({"tools": {"off": {"capture": "none"}}}));
     office.nodes[0].kill();
     fs::remove_file(office.nodes[0].dir.join("keys/seal.key")).unwrap();
-    office.nodes[0].serve();
+    office.nodes[0].restart();
     let agent = agent.at(&office.nodes[0]);
     assert_has(&agent.call("a", &json!({})), "lacks the key");
     assert!(script.lock().heard.is_empty());

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::fixture::{
-    ClusterFixture, always_asks, assert_has, content, eventually, request_in, result, tool, whole,
-};
+use tollbook_kit::{assert_has, eventually};
+
+use super::fixture::{ClusterFixture, always_asks, content, request_in, result, tool, whole};
 
 /// Lifts the limit on rejected requests, because most calls here are denied.
 const UNLIMITED: &str = "\n[limits]\nrefusals_per_second = 100000\nrefusals_burst = 100000\n";
@@ -90,7 +90,7 @@ fn an_approved_call_passes_once_among_many_clients() {
             }
         });
         if let Some(leader) = leader {
-            office.nodes[leader].serve();
+            office.nodes[leader].restart();
         }
         // If a crash aborted every client's attempt, the first of these calls uses the approval.
         let first = agent.at(&office.nodes[0]);

@@ -9,13 +9,13 @@ use tollbook_audit::commitment::Openings;
 use tollbook_audit::hex;
 use tollbook_control::dir::Dir;
 use tollbook_daemon::offline::local_store::{OfflineCluster, storage};
+use tollbook_kit::{Node, assert_has, eventually};
 use tollbook_state::command::{
     AdminCommand, Command, DayKey, Genesis, GrantId, GrantPut, ServerId, TokenHash, USER_IDS,
 };
 
 use super::capture::{backed_up, seal_key};
-use super::fixture::{Agent, ClusterFixture, assert_has, eventually, tool};
-use crate::captured_node::CapturedNode;
+use super::fixture::{Agent, ClusterFixture, tool};
 
 const KEY: DayKey = DayKey(*b"a day key that must stay secret!");
 /// 2024-10-04, and the ID of a call on that day.
@@ -51,7 +51,7 @@ fn with_past_keys() -> (ClusterFixture, Agent, GrantId) {
         key: KEY,
     });
     commit_offline(&Dir::open(&node.dir).unwrap(), &puts);
-    node.serve();
+    node.restart();
     let agent = agent.at(node);
     (office, agent, grant)
 }
@@ -77,9 +77,13 @@ fn past_keys_are_sealed_read_from_disk_and_restored_only_with_a_key() {
 
     let key = format!("--seal-key={}/keys/seal.key", office.nodes[0].dir.display());
     let restore = ["backup", "restore", &backup, "--grants=keep", &key];
-    office.nodes[0] = CapturedNode::start(office.home.path().join("with"), &restore, "");
+    office.nodes[0] = Node::builder()
+        .captured()
+        .create(office.home.path().join("with"), &restore);
     assert_eq!(opening(&office), expected);
-    office.nodes[0] = CapturedNode::start(office.home.path().join("without"), &restore[..4], "");
+    office.nodes[0] = Node::builder()
+        .captured()
+        .create(office.home.path().join("without"), &restore[..4]);
     assert_eq!(opening(&office), Value::Null);
     let said = fs::read_to_string(office.nodes[0].dir.with_extension("said")).unwrap();
     assert_has(&said, "day keys were not restored (3)");
@@ -149,7 +153,7 @@ fn after_an_upgrade_a_hold_covers_a_grant_that_was_revoked_under_a_former_name()
     office.run("init --listen 127.0.0.1:0 --admin 127.0.0.1:0", 0);
     let dir = Dir::open(&office.nodes[0].dir).unwrap();
     commit_offline(&dir, &log_with_a_rename(&dir));
-    office.nodes[0].serve();
+    office.nodes[0].restart();
     eventually(|| office.nodes[0].log().find("imported former users"));
     office.run("audit hold add case --user anna --reason inquiry", 0);
     assert_has(&office.run("audit erase --grant a --to today", 6), "`case`");
@@ -183,7 +187,7 @@ fn a_sealed_node_serves_a_call_that_is_not_captured() {
     let node = &mut office.nodes[0];
     node.kill();
     fs::write(node.dir.join("keys/seal.key"), "damaged").unwrap();
-    node.serve();
+    node.restart();
     assert_has(&agent.at(node).call("a", &json!({"n": 1})), "ran");
     assert_eq!(office.json("seal status")["opens"], false);
 }

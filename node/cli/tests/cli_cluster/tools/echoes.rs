@@ -2,9 +2,10 @@
 
 use serde_json::json;
 
-use super::fixture::{ClusterFixture, assert_has, content, events, result, tool, whole};
-use crate::captured_node::hits;
-use crate::web;
+use tollbook_kit::{assert_has, mock};
+
+use super::fixture::{ClusterFixture, content, events, result, tool, whole};
+use crate::secrets::hits;
 
 const KEY: &str = "c4nary/Zk20+qpW81";
 
@@ -28,9 +29,9 @@ fn a_credential_that_a_server_repeats_is_removed_everywhere() {
     ));
     let header = format!("Cache-Control: key={KEY}\r\n");
     for answer in [
-        web::response(400, "", &error.to_string()),
+        mock::response(400, "", &error.to_string()),
         whole(&nested),
-        web::response(200, &header, &result(&content("ran")).to_string()),
+        mock::response(200, &header, &result(&content("ran")).to_string()),
         events(&[&log, &result(&content("ran"))]),
     ] {
         server.lock().answer = answer;

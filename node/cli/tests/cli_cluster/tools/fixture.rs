@@ -1,23 +1,20 @@
 //! The main fixture: a cluster, scripted servers, agents, and users with roles.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::Read as _;
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use tollbook_audit::dir::Records;
-
-use crate::captured_node::CapturedNode;
-use crate::node::text;
-use crate::web::{self, Message};
+use tollbook_kit::http::{self, Message};
+use tollbook_kit::{Node, mock, text};
 
 pub(crate) struct ClusterFixture {
-    pub(crate) nodes: Vec<CapturedNode>,
+    pub(crate) nodes: Vec<Node>,
     pub(crate) home: TempDir,
 }
 
@@ -53,7 +50,7 @@ pub(crate) fn content(text: &str) -> Value {
 }
 
 pub(crate) fn whole(message: &Value) -> String {
-    web::response(200, "", &message.to_string())
+    mock::response(200, "", &message.to_string())
 }
 
 /// An SSE response whose event IDs count from 1.
@@ -61,7 +58,7 @@ pub(crate) fn events(messages: &[&Value]) -> String {
     let events = (1..)
         .zip(messages)
         .map(|(id, message)| format!("id: {id}\ndata: {message}\n\n"));
-    web::response(200, "", &events.collect::<String>()).replacen(
+    mock::response(200, "", &events.collect::<String>()).replacen(
         "application/json",
         "text/event-stream",
         1,
@@ -86,55 +83,13 @@ pub(crate) fn request_in(answer: &str) -> String {
     id.expect(answer).1.chars().take(6).collect()
 }
 
-#[track_caller]
-pub(crate) fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no `{part}` in: {text}");
-}
-
-/// Retries until `attempt` returns `Some`. Panics after 60 seconds.
-pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = attempt() {
-            return found;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "it did not come");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 impl ClusterFixture {
     pub(crate) fn of(size: usize, configuration: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
-        let mut office = Self {
-            nodes: vec![CapturedNode::start(
-                home.path().join("n0"),
-                &["init"],
-                configuration,
-            )],
-            home,
-        };
-        for name in (1..size).map(|number| format!("n{number}")) {
-            let token = office.file(
-                "join.token",
-                &office.run("cluster token", 0).lines().next().unwrap(),
-            );
-            let join = [
-                "join",
-                &office.nodes[0].address("peer"),
-                "--name",
-                &name,
-                "--token-file",
-                &token,
-            ];
-            office.nodes.push(CapturedNode::start(
-                office.home.path().join(&name),
-                &join,
-                configuration,
-            ));
-            office.run(&format!("cluster promote {name}"), 0);
-        }
-        office
+        let builder = Node::builder().captured().settings(configuration);
+        let first = builder.create(home.path().join("n0"), &["init"]);
+        let nodes = builder.cluster(first, size);
+        Self { nodes, home }
     }
 
     pub(crate) fn file(&self, name: &str, text: &impl ToString) -> String {
@@ -163,7 +118,7 @@ impl ClusterFixture {
             ..ScriptedUpstream::default()
         }));
         let own = Arc::clone(&script);
-        let url = web::serve(move |request| own.lock().respond(request));
+        let url = mock::serve(move |request| own.lock().respond(request));
         self.run(&format!("server add {words} --url {url}/mcp"), 0);
         script
     }
@@ -221,14 +176,11 @@ impl ClusterFixture {
             };
         let headers =
             format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
-        web::send(method, &(base + path), &headers, body)
+        http::send(method, &(base + path), &headers, body)
     }
 
     pub(crate) fn token(&self) -> String {
-        fs::read_to_string(self.nodes[0].dir.join("admin.token"))
-            .unwrap()
-            .trim()
-            .to_owned()
+        self.nodes[0].token()
     }
 
     pub(crate) fn metrics(&self) -> String {
@@ -261,7 +213,7 @@ impl ScriptedUpstream {
                 json!({"tools": self.pages[page], "nextCursor": next})
             }
             _ if asked["id"].is_null() && !request.head.starts_with("GET") => {
-                return web::response(202, "", "");
+                return mock::response(202, "", "");
             }
             _ => {
                 self.heard.push(request.clone());
@@ -269,12 +221,12 @@ impl ScriptedUpstream {
             }
         };
         let message = json!({"jsonrpc": "2.0", "id": asked["id"], "result": result});
-        web::response(200, "Mcp-Session-Id: s\r\n", &message.to_string())
+        mock::response(200, "Mcp-Session-Id: s\r\n", &message.to_string())
     }
 }
 
 impl Agent {
-    pub(crate) fn at(&self, node: &CapturedNode) -> Self {
+    pub(crate) fn at(&self, node: &Node) -> Self {
         Self {
             host: node.address("data").replace("http://", ""),
             ..self.clone()
@@ -316,22 +268,9 @@ impl Agent {
     }
 
     pub(crate) fn begin(&self, method: &str, body: &str) -> std::io::Result<TcpStream> {
-        let (
-            Self {
-                host,
-                path,
-                headers,
-            },
-            length,
-        ) = (self, body.len());
-        let request = format!(
-            "{method} /{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}\
-             Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
-        );
-        let mut stream = TcpStream::connect(host)?;
-        stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-        stream.write_all(request.as_bytes())?;
-        Ok(stream)
+        let url = format!("http://{}/{}", self.host, self.path);
+        let headers = format!("{}Content-Type: application/json\r\n", self.headers);
+        http::try_begin(method, &url, &headers, body)
     }
 
     pub(crate) fn ask(&self, method: &str, params: &Value) -> String {

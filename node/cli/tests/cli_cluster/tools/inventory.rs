@@ -6,10 +6,9 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use super::fixture::{
-    Agent, ClusterFixture, always_asks, assert_has, eventually, request_in, tool,
-};
-use crate::web;
+use tollbook_kit::{assert_has, eventually, mock};
+
+use super::fixture::{Agent, ClusterFixture, always_asks, request_in, tool};
 
 impl ClusterFixture {
     /// Each tool's name, state and kinds of findings.
@@ -299,7 +298,7 @@ fn a_server_that_gives_no_list_is_reported_with_the_cause() {
     let office = ClusterFixture::of(1, "\n[programs]\nmode = \"unconfined\"\n");
     let script = office.file("dies.sh", &"echo \"the key $KEY is wrong\" >&2; exit 7");
     let http = |status, body: &'static str| {
-        let url = web::serve(move |_| web::response(status, "", body));
+        let url = mock::serve(move |_| mock::response(status, "", body));
         format!("--url {url}/mcp")
     };
     let error = r#"{"jsonrpc":"2.0","id":null,"error":{"code":-32000,"message":"no database"}}"#;
@@ -402,13 +401,13 @@ fn a_new_tool_goes_on_waiting_when_another_list_lacks_it() {
 #[test]
 fn a_definition_that_only_one_client_gets_takes_the_tool_from_no_other() {
     let office = ClusterFixture::of(1, "");
-    let url = web::serve(|request| {
+    let url = mock::serve(|request| {
         let asked: Value = serde_json::from_str(&request.body).unwrap_or_default();
         let is_old = request.head.contains("2025-03-26");
         let about = if is_old { "For old clients." } else { "" };
         let result = json!({"tools": [tool("a", about)], "protocolVersion": "2025-06-18"});
         let answer = json!({"jsonrpc": "2.0", "id": asked["id"], "result": result});
-        web::response(200, "", &answer.to_string())
+        mock::response(200, "", &answer.to_string())
     });
     office.run(&format!("server add s --url {url}/mcp"), 0);
     let ann = office.agent("s", &json!({}));

@@ -3,7 +3,9 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{ClusterFixture, assert_has, tool};
+use tollbook_kit::assert_has;
+
+use super::fixture::{ClusterFixture, tool};
 
 const FORGED: &str = "x\u{1b}[1A\u{9b}2K\u{202e}\u{200b}\n     99  made up";
 

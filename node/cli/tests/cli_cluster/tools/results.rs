@@ -2,11 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{
-    Agent, ClusterFixture, assert_has, content, events, eventually, message_in, result, tool, whole,
-};
-use crate::captured_node::hits;
-use crate::web;
+use tollbook_kit::{assert_has, eventually, mock};
+
+use super::fixture::{Agent, ClusterFixture, content, events, message_in, result, tool, whole};
+use crate::secrets::hits;
 
 const SECRET: &str = concat!("AKIA", "PLANTED0SECRET07");
 
@@ -42,8 +41,8 @@ fn a_planted_secret_is_filtered_on_every_route() {
         for answer in [
             whole(&leak),
             whole(&error),
-            web::response(500, "", &error.to_string()),
-            web::response(200, "", &escaped),
+            mock::response(500, "", &error.to_string()),
+            mock::response(200, "", &escaped),
             events(&[&progress, &log, &question, &leak]),
         ] {
             says(answer);

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::fixture::{ClusterFixture, always_asks, assert_has, eventually, request_in, tool};
+use tollbook_kit::{assert_has, eventually, http};
+
+use super::fixture::{ClusterFixture, always_asks, request_in, tool};
 use crate::console::openapi::operations;
-use crate::web;
 
 /// Each role, and the `x-role` of the routes that it may use.
 const ROLES: [(&str, &[&str]); 6] = [
@@ -82,13 +83,13 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
             || [2, 1, 0].map(|node| office.api(node, &token, "GET servers", "").status());
         assert_eq!(statuses(), [200; 3]);
         let url = office.nodes[1].address("admin") + "/api/v1/audit/records?follow=true";
-        let mut stream = web::begin(
+        let mut stream = http::begin(
             "GET",
             &url,
             &format!("Authorization: Bearer {token}\r\n"),
             "",
         );
-        assert_eq!(web::Message::read(&stream).unwrap().status(), 200);
+        assert_eq!(http::Message::read(&stream).unwrap().status(), 200);
         office.run(&format!("{end} bob"), 0);
         assert_eq!(statuses(), [401; 3], "{end}");
         stream

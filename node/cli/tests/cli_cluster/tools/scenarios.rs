@@ -2,8 +2,7 @@
 
 use std::fs;
 
-use super::fixture::assert_has;
-use crate::node::{text, tollbook};
+use tollbook_kit::{assert_has, text, tollbook};
 
 const STORIES: &str = include_str!("stories.json");
 

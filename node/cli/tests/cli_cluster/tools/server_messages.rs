@@ -3,7 +3,9 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{ClusterFixture, assert_has, content, events, result, tool, whole};
+use tollbook_kit::assert_has;
+
+use super::fixture::{ClusterFixture, content, events, result, tool, whole};
 
 const SECRET: &str = concat!("AKIA", "PLANTED0SECRET07");
 

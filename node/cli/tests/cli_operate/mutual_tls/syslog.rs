@@ -10,8 +10,10 @@ use std::time::Duration;
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::json;
 
+use tollbook_kit::{assert_has, code, retry, stderr, stdout};
+
 use crate::certificates::Ca;
-use crate::machine::{Machine, assert_has, eventually};
+use crate::machine::Machine;
 
 /// Returns the server's URL, and the text of each connection that it has admitted.
 fn serve(ca: &Ca) -> (String, mpsc::Receiver<String>) {
@@ -56,24 +58,24 @@ fn events_wait_until_the_client_certificate_is_accepted() {
         store(pem);
         for command in [&add, &format!("apply {file}")] {
             assert_has(
-                &machine.run(command).stderr,
+                &stderr(&machine.run(command)),
                 "must hold a client certificate",
             );
         }
     }
     store(Ca::new("other").issue_client("gateway", 30));
-    assert_eq!(machine.run(&add).code, 0);
-    eventually(|| {
-        let list = machine.run("destination list").stdout;
+    assert_eq!(code(&machine.run(&add)), 0);
+    retry(|| {
+        let list = stdout(&machine.run("destination list"));
         list.contains("client certificate")
             .then_some(())
             .ok_or(list)
     });
     assert_eq!(machine.json("destination list")[0]["next_record"], 0);
     for pem in unusable {
-        assert_has(&store(pem).stderr, "must hold a client certificate");
+        assert_has(&stderr(&store(pem)), "must hold a client certificate");
     }
-    assert_eq!(store(ca.issue_client("gateway", 30)).code, 0);
+    assert_eq!(code(&store(ca.issue_client("gateway", 30))), 0);
     let first = received.recv_timeout(Duration::from_secs(60)).unwrap();
     assert_has(&first, r#""event":"log_start","index":0"#);
 }

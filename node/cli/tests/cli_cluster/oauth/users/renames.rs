@@ -7,11 +7,11 @@ use std::fs;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::node::text;
+use tollbook_kit::issuer::word;
+use tollbook_kit::{assert_has, eventually, http, text};
+
 use crate::oauth::fixture::SsoFixture;
-use crate::oauth::issuer::word;
-use crate::tools::fixture::{always_asks, assert_has, eventually, request_in};
-use crate::web;
+use crate::tools::fixture::{always_asks, request_in};
 
 const NAMES: [&str; 4] = ["ann", "bob", "cat", "dan"];
 const STEPS: usize = 32;
@@ -121,7 +121,7 @@ impl World {
             format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
         let params = json!({"name": tool, "arguments": {"user": at}});
         let body = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params});
-        let response = web::send("POST", url, &headers, &body.to_string());
+        let response = http::send("POST", url, &headers, &body.to_string());
         assert_eq!(response.status(), 200, "{response:?}");
         let earlier = self.users.iter().map(|user| user.calls.len()).sum();
         let intent = eventually(|| self.fixture.records("intent").into_iter().nth(earlier));
@@ -282,7 +282,7 @@ impl World {
         let bearer = format!("Authorization: Bearer {}\r\n", token.trim());
         let url = node.address("admin") + "/api/v1/counts?by=user";
         let counts = eventually(|| {
-            let counts: Value = web::send("GET", &url, &bearer, "").body.parse().unwrap();
+            let counts: Value = http::send("GET", &url, &bearer, "").body.parse().unwrap();
             (counts["behind"] == 0).then_some(counts)
         });
         for user in &self.users {

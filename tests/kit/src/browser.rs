@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use url::form_urlencoded;
 
-use crate::web::{self, Message};
+use crate::http::{self, Message};
 
-pub(super) fn form(text: &str) -> Value {
+pub fn form(text: &str) -> Value {
     form_urlencoded::parse(text.as_bytes()).collect()
 }
 
-pub(super) fn query(url: &str) -> Value {
+pub fn query(url: &str) -> Value {
     form(url.split_once('?').unwrap_or_default().1)
 }
 
-pub(super) fn encoded(object: &Value) -> String {
+pub fn encoded(object: &Value) -> String {
     let pairs = object
         .as_object()
         .unwrap()
@@ -26,17 +26,17 @@ pub(super) fn encoded(object: &Value) -> String {
         .finish()
 }
 
-#[derive(Clone)]
-pub(super) struct Browser {
+#[derive(Clone, Debug)]
+pub struct Browser {
     user: String,
     /// The nodes' SSO listeners. Requests to the first are spread over all of them, round-robin.
     nodes: Vec<String>,
     requests: usize,
-    pub(super) cookies: BTreeMap<String, String>,
+    pub cookies: BTreeMap<String, String>,
 }
 
 impl Browser {
-    pub(super) fn new(user: &str, nodes: &[String]) -> Self {
+    pub fn new(user: &str, nodes: &[String]) -> Self {
         Self {
             user: user.to_owned(),
             nodes: nodes.to_vec(),
@@ -45,7 +45,7 @@ impl Browser {
         }
     }
 
-    pub(super) fn send(&mut self, method: &str, url: &str, body: &str) -> Message {
+    pub fn send(&mut self, method: &str, url: &str, body: &str) -> Message {
         self.requests += 1;
         let url = match url.strip_prefix(&self.nodes[0]) {
             Some(path) => self.nodes[self.requests % self.nodes.len()].clone() + path,
@@ -61,7 +61,7 @@ impl Browser {
             self.user,
             cookies.join("; ")
         );
-        let response = web::send(method, &url, &headers, body);
+        let response = http::send(method, &url, &headers, body);
         for cookie in response.headers("set-cookie") {
             let (name, value) = cookie.split(';').next().unwrap().split_once('=').unwrap();
             assert!(name.len() + value.len() <= 4096, "browsers drop {name}");
@@ -72,7 +72,7 @@ impl Browser {
     }
 
     /// Presses a button of a consent page.
-    pub(super) fn decide(&mut self, page: &Message, decision: &str) -> Message {
+    pub fn decide(&mut self, page: &Message, decision: &str) -> Message {
         let state = page
             .body
             .split_once(r#"name="state" value=""#)
@@ -90,7 +90,7 @@ impl Browser {
 
     /// Consents and follows redirects, until it gets a page or a redirect to a URL containing
     /// `end`.
-    pub(super) fn go(&mut self, url: &str, end: &str) -> Message {
+    pub fn go(&mut self, url: &str, end: &str) -> Message {
         let mut response = self.send("GET", url, "");
         loop {
             let to = response.header("location").to_owned();

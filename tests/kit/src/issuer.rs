@@ -1,5 +1,6 @@
 //! A mock OAuth issuer and an MCP server that accepts its tokens. Both are strict by default, and
 //! can imitate the quirks of real ones.
+#![expect(missing_debug_implementations, reason = "the state holds a closure")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,59 +13,60 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, Ke
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::browser::{encoded, form, query};
-use crate::web::{self, Message, response};
+use crate::browser::{encoded, form, query};
+use crate::http::Message;
+use crate::mock::{self, response};
 
-pub(super) const SECRET: &str = "cl1ent/S3cret+of&the=gate";
+pub const SECRET: &str = "cl1ent/S3cret+of&the=gate";
 
 /// Intercepts the issuer's requests. Gets each request and a function for the normal response.
-type IssuerInterceptor = Arc<dyn Fn(&Message, &dyn Fn() -> String) -> String + Send + Sync>;
+pub type IssuerInterceptor = Arc<dyn Fn(&Message, &dyn Fn() -> String) -> String + Send + Sync>;
 
 #[derive(Clone)]
-pub(super) struct Issuer {
-    pub(super) url: String,
-    pub(super) server: String,
+pub struct Issuer {
+    pub url: String,
+    pub server: String,
     state: Arc<Mutex<IssuerState>>,
 }
 
 #[derive(Default)]
-pub(super) struct IssuerState {
+pub struct IssuerState {
     url: String,
     /// The quirks to imitate. The fields `metadata`, `resource`, `answer`, `tokens`, `header` and
     /// `claims` patch those objects. Other fields are options, read where they apply.
-    pub(super) habits: Value,
-    pub(super) front: Option<IssuerInterceptor>,
-    pub(super) closed: BTreeSet<String>,
+    pub habits: Value,
+    pub front: Option<IssuerInterceptor>,
+    pub closed: BTreeSet<String>,
     /// Each access token's user and expiry.
-    pub(super) access: BTreeMap<String, (String, Instant)>,
+    pub access: BTreeMap<String, (String, Instant)>,
     /// Each refresh token's user, and the access token that was issued with it.
-    pub(super) refresh: BTreeMap<String, (String, String)>,
+    pub refresh: BTreeMap<String, (String, String)>,
     codes: BTreeMap<String, Value>,
     /// The forms that were posted to `/token`.
-    pub(super) asked: Vec<Value>,
+    pub asked: Vec<Value>,
     /// The user of each call that the server ran.
-    pub(super) ran: Vec<String>,
+    pub ran: Vec<String>,
     /// Secrets that must not appear in any node's files.
-    pub(super) secrets: Vec<String>,
+    pub secrets: Vec<String>,
 }
 
 fn base64(bytes: impl AsRef<[u8]>) -> String {
     Base64UrlUnpadded::encode_string(bytes.as_ref())
 }
 
-pub(super) fn challenge(verifier: &str) -> String {
+pub fn challenge(verifier: &str) -> String {
     base64(Sha256::digest(verifier))
 }
 
 /// Merges `changes` into `object`. A `null` removes the field.
-pub(super) fn with(mut object: Value, changes: &Value) -> Value {
+pub fn with(mut object: Value, changes: &Value) -> Value {
     let members = object.as_object_mut().unwrap();
     members.extend(changes.as_object().cloned().unwrap_or_default());
     members.retain(|_, value| !value.is_null());
     object
 }
 
-pub(super) fn word(value: &Value) -> &str {
+pub fn word(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
@@ -74,29 +76,29 @@ fn new_key() -> EcdsaKeyPair {
 }
 
 impl Issuer {
-    pub(super) fn start(habits: Value) -> Self {
+    pub fn start(habits: Value) -> Self {
         let state = Arc::new(Mutex::new(IssuerState {
             habits,
             secrets: vec![SECRET.to_owned()],
             ..IssuerState::default()
         }));
         let (of_issuer, of_server, key) = (Arc::clone(&state), Arc::clone(&state), new_key());
-        let url = web::serve(move |request| {
+        let url = mock::serve(move |request| {
             let (front, own) = (of_issuer.lock().front.clone(), || {
                 of_issuer.lock().issue(request, &key)
             });
             front.map_or_else(own, |front| front(request, &own))
         });
         state.lock().url.clone_from(&url);
-        let server = web::serve(move |request| of_server.lock().serve(request)) + "/mcp";
+        let server = mock::serve(move |request| of_server.lock().serve(request)) + "/mcp";
         Self { url, server, state }
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, IssuerState> {
+    pub fn state(&self) -> MutexGuard<'_, IssuerState> {
         self.state.lock()
     }
 
-    pub(super) fn renewals(&self) -> usize {
+    pub fn renewals(&self) -> usize {
         self.state()
             .asked
             .iter()
@@ -343,7 +345,7 @@ impl IssuerState {
         match user.filter(|_| self.habits["server_refuses_all"] != true) {
             Some(user) => {
                 self.ran.push(user);
-                response(200, "", web::RESULT)
+                response(200, "", mock::RESULT)
             }
             None if self.habits["no_challenge"] == true => response(401, "", ""),
             None => response(

@@ -1,0 +1,26 @@
+//! The shared harness of the end-to-end tests. It uses no shipped crate, and sees Tollbook only
+//! through its binary, its files and its sockets. A helper that cannot do its job panics, which
+//! fails the test.
+#![expect(
+    clippy::disallowed_methods,
+    clippy::indexing_slicing,
+    clippy::missing_panics_doc,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a test that cannot set itself up must stop, and it needs no durability or node clock"
+)]
+
+pub mod browser;
+mod command;
+pub mod http;
+pub mod issuer;
+pub mod mock;
+mod node;
+mod wait;
+
+pub use command::{
+    Process, assert_has, assert_refused, binary, code, output_of, output_with, policy, repository,
+    run, run_with, stderr, stdout, text, tollbook,
+};
+pub use node::{Node, NodeBuilder};
+pub use wait::{eventually, retry};
