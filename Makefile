@@ -78,7 +78,7 @@ test: setup ## All tests that need no other program
 		$(CARGO) test --locked --workspace --test policy -- --ignored public_suite
 ifdef TOLLBOOK_TOOL_LISTS
 	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \
-		$(CARGO) test --locked --workspace --test authoring --test cli_cluster -- --ignored
+		$(CARGO) test --locked --workspace --test authoring --test admin -- --ignored
 endif
 ifdef TOLLBOOK_GO_REGEXP
 	corpus=$$(realpath -e "$$TOLLBOOK_GO_REGEXP") && TOLLBOOK_GO_REGEXP="$$corpus" \
@@ -114,7 +114,7 @@ bench: ## Run the benchmarks, or only NAME=...; NAME=list lists them
 
 end-to-end: setup #suite The tests that start `tollbook`, against the release binary
 	$(ALL_PROGRAMS)
-	$(END_TO_END) --test 'cli*' --test demo --test docs --test durable
+	$(END_TO_END) --test offline --test gateway --test admin --test docs
 
 deploy-test: packages #suite Install and run what is in dist/: systemd, image, Helm chart; needs root
 	bash tests/deploy/run
@@ -207,7 +207,7 @@ cluster-faults: setup
 
 chaos: cluster-faults #suite Three real nodes under the faults of SEED (1), for CHAOS_SECONDS (60)
 	$(PROGRAMS)/loadtest credentials --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
-	TOLLBOOK_CHAOS=1 $(END_TO_END) --test cli_cluster ::chaos -- --nocapture --test-threads 1
+	TOLLBOOK_CHAOS=1 $(END_TO_END) --test admin ::chaos -- --nocapture --test-threads 1
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test gateway aggregate:: -- --nocapture
 
 crashes: setup #suite A real node killed at every kind of write it makes, KILLS (50) times; needs root

@@ -10,7 +10,7 @@ from jsonschema import Draft202012Validator
 
 TOLLBOOK = sys.argv[1]
 TREE = pathlib.Path(__file__).parents[2]
-# What the structure does not show; tests/cli_policy/schema.rs has the same list.
+# What the structure does not show; node/cli/tests/offline/policy/schema.rs has the same list.
 BEYOND = {f"TB-POL-{n}" for n in ("001", "005", "006", "034", "035", "045", "051")}
 
 schema = json.loads(subprocess.check_output([TOLLBOOK, "policy", "schema"]))

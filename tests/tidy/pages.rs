@@ -139,7 +139,7 @@ fn each_security_promise_names_tests_that_exist() {
 #[test]
 fn the_tests_of_known_attacks_exist() {
     let page = tree::read("docs/internals/attacks.md");
-    let rows = tree::read("node/cli/tests/way/rows.jsonl");
+    let rows = tree::read("node/cli/tests/gateway/data/bad_input.jsonl");
     let mut findings = Vec::new();
     for (test, _) in named_tests(&page).into_iter().filter(|test| !test.1) {
         findings.push(format!(
@@ -197,7 +197,7 @@ fn every_rejection_has_a_table_row_and_a_test() {
         .chain(
             tree::files()
                 .into_iter()
-                .filter(|path| path.starts_with("node/cli/tests/way/"))
+                .filter(|path| path.starts_with("node/cli/tests/gateway/data/"))
                 .map(|path| tree::read(&path)),
         )
         .collect();

@@ -11,9 +11,9 @@ use tollbook_kit::mock::{MockAction, MockUpstream, json as json_reply};
 use tollbook_mcp::names::shown_name;
 
 use crate::client::{Client, RawRequest};
-use crate::gateway::Gateway;
+use crate::fixture::Gateway;
 
-const POLICY: &str = include_str!("../way/policy.json");
+const POLICY: &str = include_str!("data/policy.json");
 /// That policy's tools and one that it does not list, each with an argument that it checks.
 const TOOLS: [(&str, &str); 9] = [
     ("echo", "text"),

@@ -1,4 +1,4 @@
-//! Table-driven tests of bad input (`tests/way/rows.jsonl`). Some rows are valid calls, which show
+//! Table-driven tests of bad input (`data/bad_input.jsonl`). Some rows are valid calls, which show
 //! that the harness itself works. An attack row's name starts with its ID in
 //! `docs/internals/attacks.md`, whose letter is the category: P parser and framing, H header
 //! against body, S policy, Q quota, A sessions and authentication, U otherwise unknown or
@@ -20,10 +20,10 @@ use tollbook_state::command::ServerId;
 
 use crate::aggregate::EndpointStyle;
 use crate::client::{Client, RawRequest, Response, legacy_call, modern_call};
-use crate::gateway::Gateway;
+use crate::fixture::Gateway;
 
-const ROWS: &str = include_str!("../way/rows.jsonl");
-const POLICY: &str = include_str!("../way/policy.json");
+const ROWS: &str = include_str!("data/bad_input.jsonl");
+const POLICY: &str = include_str!("data/policy.json");
 
 /// For requests that are rejected before parsing: the refusal, and part of its plain-text response.
 const SAID: [(&str, &str); 7] = [

@@ -6,7 +6,7 @@ use tollbook::dev_gateway::DevGrant;
 use tollbook_kit::mock::{MockUpstream, json as answer};
 
 use crate::client::{RawRequest, Response};
-use crate::gateway::{ALLOW, Gateway, ONCE};
+use crate::fixture::{ALLOW, Gateway, ONCE};
 
 const DENIES: &str = r#"{"version":"1","default":"allow","hide":["hidden"],
     "tools":{"post_message":{"deny":"Not you."}}}"#;

@@ -10,7 +10,7 @@ use tollbook_control::config::Config;
 use tollbook_kit::mock::MockUpstream;
 
 use crate::client::{Client, RawRequest, Response};
-use crate::gateway::{ALLOW, Gateway, until};
+use crate::fixture::{ALLOW, Gateway, until};
 
 const PAGE: &str = "https://inspect.shelf.example";
 

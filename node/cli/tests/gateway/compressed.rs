@@ -9,7 +9,7 @@ use tollbook_kit::mock::MockUpstream;
 
 use crate::answers::assert_unanswered;
 use crate::client::RawRequest;
-use crate::gateway::{ALLOW, Gateway};
+use crate::fixture::{ALLOW, Gateway};
 
 fn packed(kind: &str, body: &str, cut: usize) -> Vec<u8> {
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());

@@ -12,7 +12,7 @@ use tollbook_state::command::{Command, CredentialId, CredentialPut, VaultCommand
 use tollbook_state::sealed_by;
 
 use crate::client::{Client, RawRequest, Response};
-use crate::gateway::{ALLOW, Gateway};
+use crate::fixture::{ALLOW, Gateway};
 
 const ANSWER: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#;
 

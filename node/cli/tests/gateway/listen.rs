@@ -10,7 +10,7 @@ use tollbook_kit::http::Message;
 use tollbook_kit::mock::{MockAction, MockUpstream, chunk, events, stream_head};
 
 use crate::client::{Client, RawRequest};
-use crate::gateway::{ALLOW, Gateway};
+use crate::fixture::{ALLOW, Gateway};
 
 const NO_LISTENING: &str =
     r#"{"version":"1","methods":{"deny":["subscriptions/listen"]},"tools":{"report":{}}}"#;

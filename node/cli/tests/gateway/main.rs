@@ -1,47 +1,39 @@
-//! Black-box tests of the gateway: raw requests to a real node with a real data directory, in front
-//! of correct and misbehaving servers.
+//! End-to-end tests of what AI clients see: calls, sessions, transports, stdio servers and
+//! durability. Real nodes run in this process or as child processes, in front of correct and
+//! misbehaving servers.
+#![cfg(test)]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "a test's files and waits need no durability or node clock"
+)]
 
-#[cfg(test)]
 mod aggregate;
-#[cfg(test)]
 mod answers;
-#[cfg(test)]
 mod bad_input;
-#[cfg(test)]
 mod batches;
-#[cfg(test)]
 mod client;
-#[cfg(test)]
 mod clients;
-#[cfg(test)]
+mod cluster_sessions;
 mod compressed;
-#[cfg(test)]
 mod credentials;
-#[cfg(test)]
-mod gateway;
-#[cfg(test)]
+mod demo;
+mod dev;
+mod durability;
+mod fixture;
 mod listen;
-#[cfg(test)]
+mod load;
+mod misconfiguration;
 mod ownership;
-#[cfg(test)]
 mod published;
-#[cfg(test)]
 mod refusals;
-#[cfg(test)]
 mod resumed;
-#[cfg(test)]
 mod rotation;
-#[cfg(test)]
 mod servers;
-#[cfg(test)]
 mod sessions;
-#[cfg(test)]
 mod sse_transport;
-#[cfg(test)]
+mod stdio_servers;
 mod streams;
-#[cfg(test)]
 mod tasks;
-#[cfg(test)]
+mod tls;
 mod unusual_responses;
-#[cfg(test)]
 mod wire;

@@ -8,7 +8,7 @@ use tollbook_kit::http::META;
 use tollbook_kit::mock::{MockAction, MockUpstream, json as answer};
 
 use crate::client::{RawRequest, Response};
-use crate::gateway::{ALLOW, Gateway};
+use crate::fixture::{ALLOW, Gateway};
 
 async fn ask(
     gateway: &Gateway,

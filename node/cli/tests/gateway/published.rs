@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use tollbook::dev_gateway::DevGrant;
 
 use crate::client::{Client, RawRequest};
-use crate::gateway::Gateway;
+use crate::fixture::Gateway;
 
 const CALLS: &str = include_str!("../../../policy/tests/data/calls.jsonl");
 /// Tools that the sample server does not have. It counts their calls only in its total.

@@ -16,7 +16,7 @@ use tollbook_state::command::{Command, GrantId, GrantPut, Micros};
 
 use crate::answers::assert_unavailable;
 use crate::client::{Client, RawRequest, ask};
-use crate::gateway::{ALLOW, Barrier, Gateway, ONCE, until};
+use crate::fixture::{ALLOW, Barrier, Gateway, ONCE, until};
 
 fn echo(grant: &DevGrant) -> RawRequest {
     RawRequest::call(grant, "echo", r#"{"text":"hi"}"#)

@@ -10,7 +10,7 @@ use tollbook_kit::http::Message;
 use tollbook_kit::mock::{LAST_CHUNK, MockAction, MockUpstream, chunk, stream_head};
 
 use crate::client::{Client, RawRequest};
-use crate::gateway::{ALLOW, Gateway, until};
+use crate::fixture::{ALLOW, Gateway, until};
 
 const FINAL: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#;
 const PRIMING: &str = "id: 5\ndata:\n\n";

@@ -10,7 +10,7 @@ use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantRotate, Micros};
 
 use crate::client::RawRequest;
-use crate::gateway::{ALLOW, Gateway};
+use crate::fixture::{ALLOW, Gateway};
 
 const SECOND_US: u64 = 1_000_000;
 

@@ -10,7 +10,7 @@ use tollbook_state::command::{Command, ServerId, ServerPut, Transport, Upstream}
 
 use crate::answers::{assert_unanswered, assert_upstream};
 use crate::client::{Client, RawRequest};
-use crate::gateway::{ALLOW, Gateway, ONCE, until};
+use crate::fixture::{ALLOW, Gateway, ONCE, until};
 
 fn echo(grant: &DevGrant) -> RawRequest {
     RawRequest::call(grant, "echo", r#"{"text":"hi"}"#)

@@ -6,7 +6,7 @@ use tollbook_kit::http::{META, Message};
 use tollbook_kit::mock::{MockAction, MockUpstream, events, json};
 
 use crate::client::{RawRequest, Response};
-use crate::gateway::{ALLOW, Gateway};
+use crate::fixture::{ALLOW, Gateway};
 
 /// Shows only the sample server's tools that it lists.
 const TWO: &str = r#"{"version":"1","default":"deny","hide":["echo"],

@@ -14,7 +14,7 @@ use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, ServerId, ServerPut, Transport, Upstream};
 
 use crate::client::{PATIENCE, RawRequest};
-use crate::gateway::{ALLOW, Gateway, until};
+use crate::fixture::{ALLOW, Gateway, until};
 
 /// The response to `initialize`, which is the gateway's first request.
 const INIT: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"protocolVersion":"2024-11-05"}}"#;

@@ -13,7 +13,7 @@ use tollbook_kit::mock::{LAST_CHUNK, MockAction, MockUpstream, chunk, events, js
 
 use crate::answers::UNKNOWN;
 use crate::client::{Client, RawRequest};
-use crate::gateway::{ALLOW, Barrier, Gateway, ONCE, until};
+use crate::fixture::{ALLOW, Barrier, Gateway, ONCE, until};
 
 const FINAL: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#;
 const PROGRESS: &str = concat!(

@@ -8,7 +8,7 @@ use tollbook_kit::http::{META, Message};
 use tollbook_kit::mock::{MockAction, MockUpstream, events, json as answer};
 
 use crate::client::{RawRequest, Response};
-use crate::gateway::{ALLOW, Gateway};
+use crate::fixture::{ALLOW, Gateway};
 
 /// A server on which each call creates a task with the tool's name. Listeners, and callers of
 /// `news`, get notifications about all tasks.

@@ -14,7 +14,7 @@ use tollbook_kit::mock::{
 };
 
 use crate::client::{Client, RawRequest, Response};
-use crate::gateway::{ALLOW, Gateway, ONCE, until};
+use crate::fixture::{ALLOW, Gateway, ONCE, until};
 
 const PROGRESS: &str = concat!(
     r#"{"jsonrpc":"2.0","method":"notifications/progress","#,

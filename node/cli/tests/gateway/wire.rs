@@ -8,7 +8,7 @@ use serde_json::json;
 use tollbook_kit::mock::{MockUpstream, chunk, stream_head};
 
 use crate::client::{Client, PATIENCE, RawRequest};
-use crate::gateway::{ALLOW, Gateway, until};
+use crate::fixture::{ALLOW, Gateway, until};
 
 /// P18 in `attacks.md`: pipelined requests are kept apart: the bytes after a rejected body are the
 /// next request, and a body is never parsed as a request.

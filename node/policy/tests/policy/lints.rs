@@ -187,7 +187,7 @@ fn shown_texts_pass(text: &str) -> usize {
 fn every_text_that_a_warning_shows_passes() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut tried = 0;
-    for folder in ["../../deploy/policies", "../cli/tests/cli/lint"] {
+    for folder in ["../../deploy/policies", "../cli/tests/offline/data/lint"] {
         for entry in std::fs::read_dir(root.join(folder)).expect("a folder") {
             let path = entry.expect("an entry").path();
             if path

@@ -1,0 +1,34 @@
+//! End-to-end tests of administration: commands, the admin API, clusters, SSO, the audit log and
+//! the API of the console. Each node is a real process with its own data directory.
+#![cfg(test)]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "a test's files and waits need no durability or node clock"
+)]
+
+mod aggregate;
+mod api;
+mod audit_export;
+mod authoring;
+mod backups;
+mod changes;
+mod client_import;
+mod commands;
+mod console;
+mod declarative;
+mod destinations;
+mod grants;
+mod invalid_policies;
+mod key_encryption;
+mod membership;
+mod oauth;
+mod operations;
+mod outages;
+mod payload_files;
+mod prune;
+mod retention;
+mod secret_leaks;
+mod secrets;
+mod senders;
+mod tools;
+mod witness;

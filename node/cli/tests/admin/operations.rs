@@ -1,0 +1,12 @@
+//! Operating real nodes: configuration and reload, TLS, cluster formation, `status` and `doctor`.
+
+mod bootstrap;
+mod certificates;
+mod config;
+mod doctor;
+mod file_modes;
+mod fixture;
+mod mutual_tls;
+mod restore;
+mod service;
+mod tls;

@@ -1,9 +1,0 @@
-//! Tests of the API that the console uses, on real nodes. `make console` tests its pages.
-
-mod counts;
-mod everything;
-pub(crate) mod openapi;
-mod replay;
-mod review;
-mod sessions;
-mod two_person;

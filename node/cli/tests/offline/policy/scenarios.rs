@@ -1,0 +1,39 @@
+//! `policy test` with scenarios, which also cover the policy language's edge cases.
+
+use std::fs;
+
+use tollbook_kit::{assert_has, text, tollbook};
+
+const STORIES: &str = include_str!("../data/scenarios.json");
+
+fn test(stories: &str, code: i32) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, stories).unwrap();
+    let output = tollbook()
+        .args(["policy", "test"])
+        .arg(file.path())
+        .output()
+        .unwrap();
+    let said = text(&output.stdout) + &text(&output.stderr);
+    assert_eq!(output.status.code(), Some(code), "{said}");
+    said
+}
+
+#[test]
+fn all_scenarios_give_the_expected_results() {
+    assert_has(&test(STORIES, 0), "5 cases, 5 as expected");
+}
+
+#[test]
+fn a_wrong_expectation_fails_and_an_invalid_step_is_reported() {
+    for (right, wrong, code, said) in [
+        ("see [redacted]", "see", 3, "given "),
+        ("not_allowed", "done", 3, "got       not_allowed"),
+        (r#""wait""#, r#""sleep""#, 2, "a step needs one of"),
+        (r#""by": "r""#, r#""by": "x""#, 2, "no grant with this name"),
+        (r#""approve": 1"#, r#""approve": 99"#, 2, "an earlier call"),
+        (r#""closed""#, r#""shut""#, 2, "TB-POL-080"),
+    ] {
+        assert_has(&test(&STORIES.replacen(right, wrong, 1), code), said);
+    }
+}
