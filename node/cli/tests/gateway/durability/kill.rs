@@ -74,12 +74,11 @@ fn fifty_kills_lose_nothing_and_forward_nothing_without_its_intent() {
     let dir = home.path().join("node");
     let frames = home.path().join("frames");
     let witness = Witness::start();
-    // Use a fixed data port, so that the endpoint survives restarts.
-    let port = TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
+    // Use a fixed data port, so that the endpoint survives restarts. It is below the ephemeral
+    // range, so that no parallel test takes it while the node is down.
+    let mut ports = 20_000 + std::process::id() % 10_000..32_768;
+    let is_free = |port: &u32| TcpListener::bind(format!("127.0.0.1:{port}")).is_ok();
+    let port = ports.find(is_free).unwrap();
     let listen = format!("127.0.0.1:{port}");
     Node::at(dir.clone()).json(&["init", "--listen", &listen, "--admin", "127.0.0.1:0"]);
     let gateway = start(&dir, &frames);
