@@ -157,7 +157,8 @@ fn imports_of(folder: &str, files: &[File]) -> Imports {
 /// The module, `depth` levels below a folder, that a path inside the folder belongs to.
 fn module_of(path: &str, depth: usize) -> &str {
     let end = path.match_indices('/').nth(depth - 1);
-    path[..end.map_or(path.len(), |(at, _)| at)].trim_end_matches(".rs")
+    let (module, _) = path.split_at(end.map_or(path.len(), |(at, _)| at));
+    module.trim_end_matches(".rs")
 }
 
 /// The path within its crate of a file's or folder's module.

@@ -155,7 +155,7 @@ pub(crate) fn config(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
             ServerOption::Ca(pem) => config.ca = Some(pem.to_string()),
             ServerOption::SignRequests => config.sign_requests = true,
             ServerOption::ClientCertificate(name) => {
-                config.client_certificate = Some(name.to_string())
+                config.client_certificate = Some(name.to_string());
             }
         }
     }

@@ -8,7 +8,7 @@ use http::Method;
 use tollbook_api::{DestinationConfig, DestinationStatus, ObjectName};
 use tollbook_state::command::{DestinationKind, EventFormat, NotificationKind};
 
-use super::server::read_ca;
+use super::server::options::read_ca;
 use super::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 const ROUTE: &str = "destinations";

@@ -11,7 +11,7 @@ use self::options::ServerOptionArgs;
 use super::{Exit, Failure, NodeArgs, Output, one_of, out, warn};
 
 mod oauth;
-mod options;
+pub(super) mod options;
 mod set;
 mod tools;
 

@@ -1,6 +1,6 @@
 //! The optional settings of an HTTP server, for `server add`, `server set` and `server show`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 
@@ -39,18 +39,11 @@ impl ServerOptionArgs {
     /// A request with only these options. The node keeps the value of one that is `None`.
     pub(super) fn request(&self, removed: &[ServerListSetting]) -> Result<ServerNew, ClientError> {
         let emptied = |setting| removed.contains(&setting).then(String::new);
-        // Only the certificates are sent, without any private key that the file also holds.
-        let ca = self
-            .server_ca_file
-            .as_deref()
-            .map(PrivateCa::read)
-            .transpose()?;
+        let ca = read_ca(self.server_ca_file.as_deref())?;
         let is_signing_named =
             self.sign_requests || removed.contains(&ServerListSetting::SignRequests);
         Ok(ServerNew {
-            ca: ca
-                .map(|ca| ca.pem().to_owned())
-                .or_else(|| emptied(ServerListSetting::Ca)),
+            ca: ca.or_else(|| emptied(ServerListSetting::Ca)),
             sign_requests: is_signing_named.then_some(self.sign_requests),
             client_certificate: self
                 .client_certificate
@@ -74,4 +67,10 @@ pub(super) fn rows(server: &Server) -> impl Iterator<Item = (&'static str, Strin
             .map(|name| ("client certificate", name)),
     ];
     rows.into_iter().flatten()
+}
+
+/// The certificates of a CA file, without any private key that the file also holds.
+pub(in crate::commands) fn read_ca(file: Option<&Path>) -> Result<Option<String>, ClientError> {
+    let ca = file.map(PrivateCa::read).transpose()?;
+    Ok(ca.map(|ca| ca.pem().to_owned()))
 }
