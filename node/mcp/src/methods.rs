@@ -76,8 +76,8 @@ pub(crate) fn is_request_name(method: &str) -> bool {
     REQUESTS.iter().any(|(name, _)| *name == method)
 }
 
-/// Whether a server's notification contains a task: its status and, in the modern era, also its
-/// result or its input requests.
+/// Whether a server's notification contains a task: its status and, since MCP 2026-07-28, also
+/// its result or its input requests.
 pub fn is_task_notification(method: &str) -> bool {
     let rest = method.strip_prefix("notifications/tasks");
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

@@ -157,7 +157,7 @@ async fn read_out<E: Engine>(
 pub(crate) struct StagedSnapshot {
     pub(crate) mark: AppliedMark,
     pub(crate) state: State,
-    /// For [`Engine::adopt_state`].
+    /// Identifies the staged state to [`Engine::adopt_state`].
     pub(crate) ticket: u64,
 }
 

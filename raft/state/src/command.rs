@@ -390,7 +390,7 @@ pub enum Command {
     /// Records how many records these grants have, and names no other grant. A partial export uses
     /// it to prove where their records end.
     CensusOf {
-        /// Grants without records are left out.
+        /// The record counts those that have records, and lists the other existing ones as unused.
         grants: Vec<GrantId>,
     },
     /// See [`AdminCommand`].

@@ -308,7 +308,8 @@ fn check(limit: &LimitRow, (due, reserved, total): (u64, u64, u64), found: &mut 
     }
 }
 
-/// Moves up to `amount` of an earlier round's largest hold on this counter to `holds`.
+/// A call that resumes after the user's input reuses the quota that it held before. This moves up
+/// to `amount` from the largest such hold on this counter to `holds`, and returns how much.
 fn take_held(
     earlier: &mut [QuotaHold],
     counter: usize,

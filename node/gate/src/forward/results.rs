@@ -173,8 +173,8 @@ impl Exchange<'_> {
         evaluated.into_iter().filter_map(pass).collect()
     }
 
-    /// Counts the labelled text that the inspector has passed. If this returns false, the text must
-    /// not be delivered.
+    /// Adds the bytes that the inspector has passed to the user's counter of each data label. If
+    /// that cannot be committed, this returns false, and the text must not be delivered.
     async fn count(&self, inspector: Option<&Inspector>) -> bool {
         let Some(inspector) = inspector else {
             return true;

@@ -55,8 +55,8 @@ impl State {
         Some(&self.tools.task_policies.get(digest)?.text)
     }
 
-    /// Stores a task's origin and assigns its handle to the grant in one step, so that the task is
-    /// never without its filtering rules.
+    /// Gives a task to a grant, and stores the tool and policy that started it. That is one step,
+    /// so that the task's result is never delivered without that policy's response filters.
     pub(crate) fn task_put(
         &mut self,
         entry: &mut Entry,

@@ -48,7 +48,7 @@ pub enum RowKind {
     LegalHold,
     /// A setting other than the two-person setting.
     Setting,
-    /// A call that is open or was just settled, with its rounds, handles and tasks.
+    /// A call that is open or was just settled, or that goes on after user input or as a task.
     Call,
     /// A call or a change that waits for approval.
     Request,

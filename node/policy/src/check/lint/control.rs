@@ -1,4 +1,4 @@
-//! Warns about tool control rules that can never have an effect.
+//! Warns about response filters, data labels and approval rules that can never have an effect.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
