@@ -20,6 +20,7 @@ const TANGLED: &[&str] = &[
     "node/control/src/config",
     "node/control/src/vault",
     "node/gate/src/forward",
+    "node/load/src",
     "node/policy/src/detect",
     "node/policy/src/goregex",
     "node/upstream/src/pool",

@@ -1,4 +1,4 @@
-//! An upstream server in its three forms: as it is shown, as it is sent, and in configuration files.
+//! An upstream server in its three forms: in responses, in requests and in configuration files.
 
 use std::collections::BTreeMap;
 

@@ -68,13 +68,15 @@ pub use rows::{
 use tollbook_audit::Head;
 
 use self::audit::{baseline, day_keys};
+use self::command::{CallId, DayKey, GrantId, Handle, JoinTokenId, LegalHold, ServerId};
 use self::dispatch::{console, oauth, tools};
 use self::grants::{parts, senders};
+use self::rows::{
+    AppliedSequences, CensusProgress, ClusterRow, DayKeySweep, InputRound, StateMeta,
+};
 use self::servers::annotations;
 use self::servers::credentials::CredentialTables;
 use self::users::directory;
-use command::{CallId, DayKey, GrantId, Handle, JoinTokenId, LegalHold, ServerId};
-use rows::{AppliedSequences, CensusProgress, ClusterRow, DayKeySweep, InputRound, StateMeta};
 
 /// Identifies an input round by its grant and the handle with which the client resumes it.
 type RoundKey = (GrantId, Handle);

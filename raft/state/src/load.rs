@@ -233,7 +233,7 @@ impl State {
             Row::Vault => encoded(self.vault.as_ref()),
             Row::Destination(name) => encoded(self.destinations.get(name)),
             Row::LegalHold(name) => encoded(self.legal_holds.get(name)),
-            Row::Setting(row) => self.settings.value(*row),
+            Row::Setting(_) => self.settings.value(row),
             Row::Parts(grant) => encoded(self.parts.rows.get(grant)),
             Row::Shadow(name) => encoded(self.shadows.get(name)),
             Row::Sender(row) => encoded(self.senders.get(*row).as_ref()),
@@ -310,11 +310,11 @@ impl State {
             .chain(self.oauth.rows().map(Row::OAuth))
             .chain(self.tools.rows().map(Row::Tools))
             .chain(self.console.rows().map(Row::Console))
-            .chain(capture.into_iter().map(Row::Setting))
+            .chain(capture.into_iter().map(Row::from))
             .chain(self.payload_file.map(|_| Row::PayloadFile))
             .chain(self.destinations.keys().cloned().map(Row::Destination))
             .chain(self.legal_holds.keys().cloned().map(Row::LegalHold))
-            .chain(settings.into_iter().map(Row::Setting))
+            .chain(settings.into_iter().map(Row::from))
             .chain(self.parts.rows.keys().copied().map(Row::Parts))
             .chain(self.shadows.keys().cloned().map(Row::Shadow))
             .chain(self.senders.rows())
@@ -541,7 +541,7 @@ impl State {
         } else if let Some(row) = self.tools.load(key, value)? {
             Some(Row::Tools(row))
         } else if let Some(row) = self.settings.load(key, value)? {
-            Some(Row::Setting(row))
+            Some(row.into())
         } else {
             self.console.load(key, value)?.map(Row::Console)
         })

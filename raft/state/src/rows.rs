@@ -83,7 +83,6 @@ use crate::command::{
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
-use crate::settings::SettingRow;
 use crate::times::{micros, micros_option};
 
 /// The right of one agent to call one server under one policy.
@@ -558,7 +557,8 @@ pub(crate) enum Row {
     Vault,
     Destination(String),
     LegalHold(String),
-    Setting(SettingRow),
+    /// By the only byte of its key, which `settings` assigns.
+    Setting(u8),
     Parts(GrantId),
     Shadow(String),
     Sender(SenderRow),
@@ -680,7 +680,7 @@ impl Row {
             Self::Vault => joined(VAULT, &[]),
             Self::Destination(name) => joined(DESTINATION, name.as_bytes()),
             Self::LegalHold(name) => joined(LEGAL_HOLD, name.as_bytes()),
-            Self::Setting(row) => joined(row.prefix(), &[]),
+            Self::Setting(key) => joined(*key, &[]),
             Self::Parts(grant) => joined(PARTS, &grant.0),
             Self::Shadow(name) => joined(SHADOW, name.as_bytes()),
             Self::Sender(row) => joined(SENDER, &row.key()),

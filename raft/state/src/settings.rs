@@ -19,6 +19,7 @@ use crate::effects::CommandResult;
 use crate::rows::Row;
 use crate::{GATEWAY_ACTOR, State, limits};
 
+// The key of each row. It must differ from the prefixes in `rows`.
 const RETENTION: u8 = b'X';
 const CAPTURE: u8 = b'Z';
 
@@ -38,19 +39,18 @@ pub(crate) struct RetentionRow {
 }
 
 /// The row of one setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SettingRow {
     Capture,
     Retention,
 }
 
-impl SettingRow {
-    /// The first and only byte of the key. It must differ from those in `rows`.
-    pub(crate) const fn prefix(self) -> u8 {
-        match self {
-            Self::Capture => CAPTURE,
-            Self::Retention => RETENTION,
-        }
+impl From<SettingRow> for Row {
+    fn from(row: SettingRow) -> Self {
+        Self::Setting(match row {
+            SettingRow::Capture => CAPTURE,
+            SettingRow::Retention => RETENTION,
+        })
     }
 }
 
@@ -65,8 +65,8 @@ impl SettingTables {
         rows.into_iter().flatten()
     }
 
-    pub(crate) fn value(&self, row: SettingRow) -> Option<Vec<u8>> {
-        match row {
+    pub(crate) fn value(&self, row: &Row) -> Option<Vec<u8>> {
+        match self.rows().find(|one| Row::from(*one) == *row)? {
             SettingRow::Capture => self.capture.as_ref().map(encode),
             SettingRow::Retention => self.retention.as_ref().map(encode),
         }
@@ -176,7 +176,7 @@ impl State {
         if changed {
             let old = self.capture_fields();
             self.settings.capture = Some(setting);
-            entry.touch(Row::Setting(SettingRow::Capture));
+            entry.touch(SettingRow::Capture.into());
             let (object, fields) = (
                 ("capture", setting.level.name()),
                 (old, self.capture_fields()),
@@ -216,7 +216,7 @@ impl State {
             retention_us,
             pruned_on: None,
         });
-        entry.touch(Row::Setting(SettingRow::Retention));
+        entry.touch(SettingRow::Retention.into());
         let fields = (old, self.retention_fields());
         self.described_record(entry, (actor, "retention_set"), ("log", ""), &fields);
         Ok(DONE)

@@ -109,7 +109,7 @@ impl State {
         if let Some(row) = &mut self.settings.retention {
             row.pruned_on = Some(day_of(entry.t));
         }
-        entry.touch(Row::Setting(SettingRow::Retention));
+        entry.touch(SettingRow::Retention.into());
         Ok(result)
     }
 

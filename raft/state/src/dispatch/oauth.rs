@@ -14,7 +14,6 @@ use crate::command::{
 use crate::effects::CommandResult;
 use crate::rows::oauth::{self as rows, OAuthRow, RenewalLease, SignIn, SignInRules};
 use crate::users::names::UserKey;
-use crate::users::sso_users;
 
 /// The actor name in records of the gateway's own actions.
 pub const GATEWAY_ACTOR: &str = "tollbook";
@@ -54,7 +53,7 @@ impl OAuthTables {
             OAuthRow::Code(id) => self.codes.get(id).map(encode),
             OAuthRow::Connector(server) => self.connectors.get(server).map(encode),
             OAuthRow::Lease(id) => self.leases.get(id).map(encode),
-            OAuthRow::SsoUser(owner) => self.sso_users.get(&sso_users::key(owner)).map(encode),
+            OAuthRow::SsoUser(owner) => self.sso_users.get(&sso_user_key(owner)).map(encode),
             OAuthRow::Rules => self.rules.as_ref().map(encode),
             OAuthRow::SignIn(id) => self.sign_ins.get(id).map(encode),
         }
@@ -129,4 +128,8 @@ impl State {
         };
         result
     }
+}
+
+pub(crate) fn sso_user_key(name: &str) -> (UserKey, String) {
+    (UserKey::of(name), name.into())
 }

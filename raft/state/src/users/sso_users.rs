@@ -10,7 +10,7 @@ use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit::describe;
 use crate::audit::entry::Entry;
 use crate::command::{GrantId, OAUTH, ServerId, SsoUser, SsoUserPut, Subject, USER_IDS};
-use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables};
+use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables, sso_user_key};
 use crate::effects::{Bound, CommandResult, Unauthorised};
 use crate::grants::lifecycle::AdminChange;
 use crate::rows::Row;
@@ -23,15 +23,11 @@ impl OAuthTables {
     pub(crate) fn insert_sso_user(&mut self, sso_user: SsoUser) -> OAuthRow {
         let owner = sso_user.owner.clone();
         self.groups_bytes = self.groups_bytes.saturating_add(bytes(&sso_user.groups));
-        if let Some(old) = self.sso_users.insert(key(&owner), sso_user) {
+        if let Some(old) = self.sso_users.insert(sso_user_key(&owner), sso_user) {
             self.groups_bytes = self.groups_bytes.saturating_sub(bytes(&old.groups));
         }
         OAuthRow::SsoUser(owner)
     }
-}
-
-pub(crate) fn key(name: &str) -> (UserKey, String) {
-    (UserKey::of(name), name.into())
 }
 
 fn bytes(groups: &[String]) -> usize {
@@ -52,7 +48,7 @@ impl State {
     /// differ only in letter case, only the exact spelling finds one.
     #[must_use]
     pub fn sso_user(&self, owner: &str) -> Option<&SsoUser> {
-        self.oauth.sso_users.get(&key(owner)).or_else(|| {
+        self.oauth.sso_users.get(&sso_user_key(owner)).or_else(|| {
             let mut similar = self.sso_users_of_key(owner);
             similar.next().filter(|_| similar.next().is_none())
         })
@@ -222,7 +218,11 @@ impl State {
         entry: &mut Entry,
         sso_user: &SsoUser,
     ) -> CommandStepResult {
-        if self.oauth.sso_users.contains_key(&key(&sso_user.owner)) {
+        if self
+            .oauth
+            .sso_users
+            .contains_key(&sso_user_key(&sso_user.owner))
+        {
             return Err(CommandResult::Conflict { revision: 0 });
         }
         entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user.clone())));
@@ -250,7 +250,9 @@ impl State {
 
     pub(crate) fn rename_sso_user(&mut self, entry: &mut Entry, from: &str, to: &str) {
         self.remove_codes_of(entry, from);
-        let stored = self.sso_user(from).map(|sso_user| key(&sso_user.owner));
+        let stored = self
+            .sso_user(from)
+            .map(|sso_user| sso_user_key(&sso_user.owner));
         if let Some(mut sso_user) = stored.and_then(|key| self.oauth.sso_users.remove(&key)) {
             let groups = bytes(&sso_user.groups);
             self.oauth.groups_bytes = self.oauth.groups_bytes.saturating_sub(groups);
@@ -279,7 +281,7 @@ impl State {
     ) -> CommandStepResult {
         let mut sso_user = self.sso_user(owner).ok_or(CommandResult::NotFound)?.clone();
         let old = self.user_fields(owner);
-        let (removed, stored) = (sso_user.removed, key(&sso_user.owner));
+        let (removed, stored) = (sso_user.removed, sso_user_key(&sso_user.owner));
         if removed && sso_user.subject.is_some() && self.version() >= USER_IDS {
             // An account that was stored under several names was removed under all of them.
             let is_same = |other: &SsoUser| other.removed && other.subject == sso_user.subject;
