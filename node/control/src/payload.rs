@@ -118,7 +118,7 @@ impl Decryptor {
         Self(KeySource::Node(vault, Mutex::default()))
     }
 
-    /// With the day keys in a backup's state.
+    /// Decrypts without a node, from a backup's keys and the payload secrets that unlock them.
     pub fn offline(state: &State, secrets: Vec<PayloadSecret>) -> Self {
         Self(KeySource::Backup(secrets, Box::new(state.clone())))
     }

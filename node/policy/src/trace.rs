@@ -403,7 +403,8 @@ fn plain<'p, 'd>(step: TraceStep, denies: bool, decides: bool) -> TracedStep<'p,
     }
 }
 
-/// One expansion of a path: its index, its value and the test's result.
+/// One of the values that a path with wildcards matches: its position among them, the value, and
+/// the test's result.
 #[derive(Clone, Copy)]
 struct PathExpansion<'d> {
     number: usize,

@@ -154,7 +154,7 @@ pub struct CosignOptions {
     pub log_key: Arc<LogKey>,
     /// This node's cosigning key.
     pub node_key: Arc<NodeKey>,
-    /// Stores promises and signed checkpoints.
+    /// Stores signed checkpoints, and each size and root that this node has agreed to sign.
     pub notebook: Arc<dyn SigningStore>,
     /// Provides the timestamps of cosignatures.
     pub clock: WallClock,

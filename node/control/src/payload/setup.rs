@@ -1,4 +1,5 @@
-//! Turns capture on in a new cluster, and creates the payload secret before a call needs it.
+//! Turns payload capture on in a new cluster. Creates the secret from which the keys that encrypt
+//! calls' arguments and results are derived, before a call needs it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The most recent sealed sizes of this node's audit log, with their Merkle roots.
+//! The audit log's size and Merkle root at each recent `seal` record. Only these can be signed.
 
 use std::collections::VecDeque;
 

@@ -59,7 +59,8 @@ pub(super) struct Signer {
     asked: FuturesUnordered<BoxFuture<'static, PeerCosignResponse>>,
     /// In-flight deliveries of signed checkpoints to members.
     sent: FuturesUnordered<BoxFuture<'static, PeerCosignResponse>>,
-    /// No round is needed up to this size: a checkpoint covers it, or a larger size was promised.
+    /// No signatures are needed up to this size: a checkpoint covers it, or this node has agreed to
+    /// sign a larger size.
     settled: u64,
     /// The last size that this node began a round for.
     tried: u64,

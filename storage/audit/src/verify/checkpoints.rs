@@ -17,7 +17,7 @@ pub struct NoteFile {
     pub file: String,
     /// The size in its name; `None` if the name has no size.
     pub size: Option<u64>,
-    /// The note.
+    /// The checkpoint's text and signatures.
     pub bytes: Vec<u8>,
 }
 
