@@ -176,3 +176,9 @@ pub struct Prunable {
     /// The index of the audit record of the pruning; null if nothing was changed.
     pub record: Option<u64>,
 }
+
+impl std::fmt::Debug for CommitmentOpening {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("CommitmentOpening(..)")
+    }
+}

@@ -50,12 +50,6 @@ pub use tollbook_control::reload::{Reloaded, SettingInUse, SettingsInUse};
 pub use tollbook_control::replay::report::{ReplayReport, ReplayedCall, ReplayedCalls};
 pub use tollbook_state::command::{OnChange, StaffRole, TwoPersonMode};
 
-impl std::fmt::Debug for CommitmentOpening {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("CommitmentOpening(..)")
-    }
-}
-
 /// An error of the admin API, RFC 9457.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
@@ -73,23 +67,4 @@ pub struct Problem {
     /// The findings, if a policy was rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
-}
-
-impl From<&tollbook_policy::Finding> for Finding {
-    fn from(finding: &tollbook_policy::Finding) -> Self {
-        Self {
-            code: finding.code.to_owned(),
-            severity: match finding.severity {
-                tollbook_policy::Severity::Error => Severity::Error,
-                tollbook_policy::Severity::Warning => Severity::Warning,
-            },
-            line: finding.line,
-            column: finding.column,
-            end_line: finding.end_line,
-            end_column: finding.end_column,
-            pointer: finding.pointer.clone(),
-            message: finding.message.clone(),
-            help: finding.help.clone(),
-        }
-    }
 }

@@ -97,3 +97,22 @@ pub enum Severity {
     /// It is not.
     Warning,
 }
+
+impl From<&tollbook_policy::Finding> for Finding {
+    fn from(finding: &tollbook_policy::Finding) -> Self {
+        Self {
+            code: finding.code.to_owned(),
+            severity: match finding.severity {
+                tollbook_policy::Severity::Error => Severity::Error,
+                tollbook_policy::Severity::Warning => Severity::Warning,
+            },
+            line: finding.line,
+            column: finding.column,
+            end_line: finding.end_line,
+            end_column: finding.end_column,
+            pointer: finding.pointer.clone(),
+            message: finding.message.clone(),
+            help: finding.help.clone(),
+        }
+    }
+}

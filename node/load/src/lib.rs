@@ -13,8 +13,8 @@ pub mod chart;
 mod clock;
 pub mod compare;
 mod connection;
-pub(crate) mod fault;
-pub(crate) mod histogram;
+mod fault;
+mod histogram;
 pub mod page;
 mod plan;
 mod probe;
@@ -27,9 +27,6 @@ mod stats;
 mod wire;
 mod worker;
 
-pub use self::connection::ConnectionReuse;
-pub use self::plan::Pace;
-pub use self::probe::LoadCall;
 use tollbook_base::clock::Clock;
 use tollbook_base::signals::StopSignal;
 use tollbook_base::times::time;
@@ -45,6 +42,10 @@ use self::report::{
 use self::requests::CALLS_MAX;
 use self::run::{LoadEndpoint, LoadRun, LoadThread};
 use self::stats::LoadTally;
+
+pub use self::connection::ConnectionReuse;
+pub use self::plan::Pace;
+pub use self::probe::LoadCall;
 
 /// The default number of connections in a closed-loop run.
 const LINES: usize = 16;

@@ -6,23 +6,19 @@ use tollbook_api::{Configuration, ExportedConfiguration, PolicyConfig};
 use tollbook_state::State;
 use tollbook_state::command::Micros;
 
-use crate::{destinations, grants, roles, servers, settings};
+use crate::grants::export::{grant, is_active, managed_grants};
+use crate::roles::export::{assigned_roles, role};
+use crate::{destinations, servers, settings};
 
 /// Expired grants and roles are left out, because applying them would create nothing.
 pub(crate) fn configuration(state: &State, now: Micros) -> ExportedConfiguration {
     let mut warnings = Vec::new();
     let policies = state.policies().map(|one| policy(&one.name, &one.text));
     let shadows = BTreeMap::from_iter(state.shadows().map(|one| policy(&one.name, &one.text)));
-    let grants =
-        grants::export::managed_grants(state).filter(|one| grants::export::is_active(one, now));
-    let grants = grants.map(|one| (one.label.clone(), grants::export::grant(state, one)));
-    let roles = roles::export::assigned_roles(state).filter(|one| now < one.expires);
-    let roles = roles.map(|one| {
-        (
-            one.user.clone(),
-            roles::export::role(one, state.role_servers(&one.user)),
-        )
-    });
+    let grants = managed_grants(state).filter(|one| is_active(one, now));
+    let grants = grants.map(|one| (one.label.clone(), grant(state, one)));
+    let roles = assigned_roles(state).filter(|one| now < one.expires);
+    let roles = roles.map(|one| (one.user.clone(), role(one, state.role_servers(&one.user))));
     let sso = state.sign_in_rules();
     let configuration = Configuration {
         schema: None,

@@ -4,8 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract;
-use axum::extract::Extension;
+use axum::extract::{self, Extension};
 use axum::response::Response;
 use http::StatusCode;
 
@@ -22,10 +21,9 @@ use crate::change::{checks, submit};
 use crate::declarative::items::compared;
 use crate::declarative::plan::Planner;
 use crate::web::guard::Actor;
-use crate::web::problem::AdminApiError;
-use crate::web::respond::JsonBody;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
 use crate::web::route::{AdminRoute, get, put};
-use crate::web::{problem, respond};
 
 const SECOND_US: u64 = 1_000_000;
 const LIMIT_BYTES: RangeInclusive<u64> = 1..=PAYLOAD_BYTES as u64;

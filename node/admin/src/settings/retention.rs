@@ -4,8 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract;
-use axum::extract::Extension;
+use axum::extract::{self, Extension};
 use axum::response::Response;
 use http::StatusCode;
 
@@ -21,13 +20,11 @@ use crate::change::{checks, submit};
 use crate::declarative::items::item;
 use crate::declarative::plan::Planner;
 use crate::web::guard::Actor;
-use crate::web::problem::AdminApiError;
-use crate::web::respond::JsonBody;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
 use crate::web::route::{AdminRoute, get, put};
-use crate::web::{problem, respond};
 
 const FOREVER: &str = "forever";
-
 const RETENTION: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_hours(36_500 * 24);
 
