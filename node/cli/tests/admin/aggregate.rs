@@ -16,13 +16,13 @@ const ALL: &str = "mcp/";
 const SEARCH: &str = "mcp/~search/";
 
 /// The servers `shop` and `wiki`, each with the tool `x`, and the policy `open`.
-fn office(nodes: usize) -> ClusterFixture {
-    let office = ClusterFixture::of(nodes, "");
+fn fixture(nodes: usize) -> ClusterFixture {
+    let fixture = ClusterFixture::of(nodes, "");
     for name in ["shop", "wiki"] {
-        office.server(name, &[json!([tool("x", "Does x.")])]);
+        fixture.server(name, &[json!([tool("x", "Does x.")])]);
     }
-    office.apply("open", &json!({}));
-    office
+    fixture.apply("open", &json!({}));
+    fixture
 }
 
 fn listed(agent: &Agent) -> Vec<String> {
@@ -40,9 +40,9 @@ fn runs(agent: &Agent, tool: &str, arguments: &Value) -> bool {
 
 #[test]
 fn a_bad_name_or_a_session_of_another_grant_reaches_no_server() {
-    let office = office(1);
+    let fixture = fixture(1);
     let both = "--server shop --server wiki --policy open";
-    let [ann, bob] = ["ann", "bob"].map(|name| office.granted(&format!("{name} {both}")).to(ALL));
+    let [ann, bob] = ["ann", "bob"].map(|name| fixture.granted(&format!("{name} {both}")).to(ALL));
     for name in [
         "x",
         "mail_x",
@@ -91,19 +91,19 @@ fn a_bad_name_or_a_session_of_another_grant_reaches_no_server() {
     ] {
         assert_has(&agent.call("shop_x", &json!({})), "HTTP/1.1 404");
     }
-    assert_eq!(office.records("intent"), [] as [Value; 0]);
+    assert_eq!(fixture.records("intent"), [] as [Value; 0]);
     assert!(runs(&in_session, "shop_x", &json!({})));
 }
 
 #[test]
 fn clients_on_three_nodes_share_one_limit_in_all_three_ways_and_none_passes_after_revoking() {
-    let office = office(3);
+    let fixture = fixture(3);
     let limit = json!({"counter": "n", "window": "month", "scope": "grant", "max": 50});
-    office.apply("fifty", &json!({"x": {"limits": [limit]}}));
-    let agent = office.granted("ann --server shop=open --server wiki=fifty");
+    fixture.apply("fifty", &json!({"x": {"limits": [limit]}}));
+    let agent = fixture.granted("ann --server shop=open --server wiki=fifty");
     let call = |client: usize, server: &str| {
         let (agent, name) = (
-            agent.at(&office.nodes[client / 3 % 3]),
+            agent.at(&fixture.nodes[client / 3 % 3]),
             format!("{server}_x"),
         );
         match client % 3 {
@@ -131,7 +131,7 @@ fn clients_on_three_nodes_share_one_limit_in_all_three_ways_and_none_passes_afte
         50
     );
 
-    office.run("grant set ann --server wiki --policy open", 0);
+    fixture.run("grant set ann --server wiki --policy open", 0);
     let is_revoked = AtomicBool::new(false);
     let after_revoking = |client| {
         while !is_revoked.load(Ordering::SeqCst) {
@@ -143,7 +143,7 @@ fn clients_on_three_nodes_share_one_limit_in_all_three_ways_and_none_passes_afte
             .count()
     };
     let revoke = || {
-        let output = office.nodes[0].run_with(&["grant", "revoke", "ann"], "");
+        let output = fixture.nodes[0].run_with(&["grant", "revoke", "ann"], "");
         is_revoked.store(true, Ordering::SeqCst);
         assert!(output.status.success(), "{output:?}");
     };

@@ -8,23 +8,26 @@ use tollbook_kit::assert_has;
 use crate::tools::fixture::{ClusterFixture, tool};
 
 /// The policy that a command prints, saved in a file.
-fn saved(office: &ClusterFixture, line: &str) -> String {
-    office.file("saved.json", &office.json(line)["policy"].as_str().unwrap())
+fn saved(fixture: &ClusterFixture, line: &str) -> String {
+    fixture.file(
+        "saved.json",
+        &fixture.json(line)["policy"].as_str().unwrap(),
+    )
 }
 
 #[test]
 fn three_commands_protect_a_new_server() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let names = ["read_mail", "send_mail", "delete_mail", "run_shell"];
-    let server = office.server("s", &[json!(names.map(|name| tool(name, "")))]);
-    let printed = office.nodes[0].run_with(&["policy", "recommend", "s"], "");
-    let file = office.file("s.json", &str::from_utf8(&printed.stdout).unwrap());
+    let server = fixture.server("s", &[json!(names.map(|name| tool(name, "")))]);
+    let printed = fixture.nodes[0].run_with(&["policy", "recommend", "s"], "");
+    let file = fixture.file("s.json", &str::from_utf8(&printed.stdout).unwrap());
     assert!(
-        !office
+        !fixture
             .run(&format!("policy apply s {file}"), 0)
             .contains("warning")
     );
-    let agent = office.granted("a --server s --policy s --owner ann");
+    let agent = fixture.granted("a --server s --policy s --owner ann");
     for (name, wanted) in [
         ("send_mail", "ran"),
         ("delete_mail", "[APPROVAL NEEDED]"),
@@ -34,86 +37,86 @@ fn three_commands_protect_a_new_server() {
     ] {
         assert_has(&agent.call(name, &json!({})), wanted);
     }
-    assert_has(&office.run("server tools s", 0), "write,destroy");
+    assert_has(&fixture.run("server tools s", 0), "write,destroy");
     server.lock().pages = vec![json!([tool("read_mail", ""), tool("get_new", "")])];
     agent.list();
     assert_eq!(
-        office.json("policy recommend s")["quarantined"],
+        fixture.json("policy recommend s")["quarantined"],
         json!(["get_new"])
     );
-    office.server("empty", &[json!([])]);
+    fixture.server("empty", &[json!([])]);
     assert_has(
-        &office.run("policy recommend empty", 6),
+        &fixture.run("policy recommend empty", 6),
         "has no accepted tools",
     );
 }
 
 #[test]
 fn only_an_auditor_learns_values_and_erased_ones_are_reported() {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([tool("pay", ""), tool("never", "")])]);
-    let agent = office.agent("s", &json!({"never": {"deny": "no"}}));
-    assert_has(&office.run("policy learn", 4), "nothing was learned");
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("pay", ""), tool("never", "")])]);
+    let agent = fixture.agent("s", &json!({"never": {"deny": "no"}}));
+    assert_has(&fixture.run("policy learn", 4), "nothing was learned");
     for amount in 1..=20 {
         agent.call("pay", &json!({"amount": amount, "currency": "eur"}));
     }
     agent.call("never", &json!({}));
-    let said = office.run("policy learn --server s", 0);
+    let said = fixture.run("policy learn --server s", 0);
     assert_has(&said, "only the role `auditor`");
     assert!(said.contains("\"currency\"") && !said.contains("\"eur\"") && !said.contains("never"));
-    let (_, auditor) = office.user("aud", "auditor");
-    let file = saved(&office, &format!("policy learn --server s {auditor}"));
-    assert_eq!(office.last("access")["action"], "read_payloads");
-    let replayed = office.json(&format!("policy replay s {file}"));
+    let (_, auditor) = fixture.user("aud", "auditor");
+    let file = saved(&fixture, &format!("policy learn --server s {auditor}"));
+    assert_eq!(fixture.last("access")["action"], "read_payloads");
+    let replayed = fixture.json(&format!("policy replay s {file}"));
     assert_eq!(
         (&replayed["denied"]["count"], &replayed["unchanged"]),
         (&json!(0), &json!(21))
     );
-    office.run(&format!("policy apply s {file}"), 0);
+    fixture.run(&format!("policy apply s {file}"), 0);
     assert_has(
         &agent.call("pay", &json!({"amount": 25, "currency": "eur"})),
         "args.amount-lte",
     );
-    let created = office.json("grant show s")["created"]
+    let created = fixture.json("grant show s")["created"]
         .as_str()
         .unwrap()
         .to_owned();
-    office.run(&format!("audit erase --grant s --day {created:.10}"), 0);
-    let said = office.run(&format!("policy learn {auditor}"), 4);
+    fixture.run(&format!("audit erase --grant s --day {created:.10}"), 0);
+    let said = fixture.run(&format!("policy learn {auditor}"), 4);
     assert_has(&said, "whose arguments were not read, the first at record");
     assert_has(&said, "erased");
 }
 
 #[test]
 fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enforced() {
-    let office = ClusterFixture::of(3, "");
-    office.server("s", &[json!(["a", "b", "c"].map(|name| tool(name, "")))]);
-    let agent = office.agent("s", &json!({"c": {"deny": "no"}}));
+    let fixture = ClusterFixture::of(3, "");
+    fixture.server("s", &[json!(["a", "b", "c"].map(|name| tool(name, "")))]);
+    let agent = fixture.agent("s", &json!({"c": {"deny": "no"}}));
     let over = |bound: u32| json!([{"path": "args.n", "op": "gt", "value": bound}]);
     let draft = json!({"version": "1", "tools": {
         "a": {"deny_if": [{"conditions": over(8)}, {"conditions": over(6), "ask": "1h"}]},
         "b": {"limits": [{"counter": "b", "window": "month", "scope": "grant", "max": 2}]},
         "c": {},
     }});
-    let file = office.file("draft.json", &draft);
-    assert_has(&office.run("policy shadow s", 6), "has no shadow");
-    office.run(&format!("policy apply missing {file} --shadow"), 6);
+    let file = fixture.file("draft.json", &draft);
+    assert_has(&fixture.run("policy shadow s", 6), "has no shadow");
+    fixture.run(&format!("policy apply missing {file} --shadow"), 6);
     agent.call("a", &json!({"n": 9}));
-    let (_, bob) = office.user("bob", "approver");
-    office.user("cat", "approver");
-    office.run("two-person always", 0);
-    office.run(&format!("policy apply s {file} --shadow"), 0);
-    let size = Records::open(&office.nodes[0].dir, 0).unwrap().count();
+    let (_, bob) = fixture.user("bob", "approver");
+    fixture.user("cat", "approver");
+    fixture.run("two-person always", 0);
+    fixture.run(&format!("policy apply s {file} --shadow"), 0);
+    let size = Records::open(&fixture.nodes[0].dir, 0).unwrap().count();
     for (at, name) in ["a"; 10].into_iter().chain(["b"; 3]).enumerate() {
         assert_has(
             &agent
-                .at(&office.nodes[at % 3])
+                .at(&fixture.nodes[at % 3])
                 .call(name, &json!({"n": at})),
             "ran",
         );
     }
     assert_has(&agent.call("c", &json!({})), "[POLICY DENIED]");
-    let new = Records::open(&office.nodes[0].dir, size as u64).unwrap();
+    let new = Records::open(&fixture.nodes[0].dir, size as u64).unwrap();
     let kinds = new.map(|it| serde_json::from_slice::<Value>(&it.unwrap().1).unwrap()["k"].clone());
     let periodic = ["seal", "state", "census"];
     assert_eq!(
@@ -122,7 +125,7 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
             .count(),
         13 * 2 + 1
     );
-    let report = office.json("policy shadow s");
+    let report = fixture.json("policy shadow s");
     let changes = report["changes"].as_array().unwrap().iter();
     let changes = changes.map(|it| json!([it["calls"], it["tool"], it["active"], it["shadow"]]));
     let wanted = json!([
@@ -136,43 +139,43 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
         (&report["unchanged"], &report["not_evaluated"]),
         (&json!(9), &json!(0))
     );
-    assert_has(&office.run("policy shadow s", 0), "/tools/b/limits/b");
+    assert_has(&fixture.run("policy shadow s", 0), "/tools/b/limits/b");
 
-    let said = office.run("policy shadow s --enforce", 75);
+    let said = fixture.run("policy shadow s --enforce", 75);
     assert_has(&agent.call("a", &json!({"n": 9})), "ran");
-    office.run(
+    fixture.run(
         &format!("approval approve {} {bob}", said.lines().next().unwrap()),
         0,
     );
     assert_has(&agent.call("a", &json!({"n": 9})), "[POLICY DENIED]");
-    assert_eq!(office.last("intent")["shadow"], Value::Null);
-    office.run("policy shadow s", 6);
-    office.run("audit verify", 0);
+    assert_eq!(fixture.last("intent")["shadow"], Value::Null);
+    fixture.run("policy shadow s", 6);
+    fixture.run("audit verify", 0);
 }
 
 #[test]
 fn a_shadow_does_not_undo_a_later_change_of_the_active_policy() {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({}));
-    let draft = office.file("draft.json", &json!({"version": "1", "tools": {"a": {}}}));
-    office.run(&format!("policy apply s {draft} --shadow"), 0);
-    let strict = office.file(
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({}));
+    let draft = fixture.file("draft.json", &json!({"version": "1", "tools": {"a": {}}}));
+    fixture.run(&format!("policy apply s {draft} --shadow"), 0);
+    let strict = fixture.file(
         "strict.json",
         &json!({"version": "1", "tools": {"a": {"deny": "no"}}}),
     );
-    office.run(&format!("policy apply s {strict}"), 0);
+    fixture.run(&format!("policy apply s {strict}"), 0);
     assert_has(
-        &office.run("policy shadow s --enforce", 1),
+        &fixture.run("policy shadow s --enforce", 1),
         "has changed since",
     );
     assert_has(&agent.call("a", &json!({})), "[POLICY DENIED]");
-    let applied = office.run(&format!("policy apply s {draft} --shadow"), 0);
+    let applied = fixture.run(&format!("policy apply s {draft} --shadow"), 0);
     let digest = applied.split("digest ").nth(1).unwrap();
-    let other = office.run("policy shadow s --enforce --digest 000000000000", 1);
+    let other = fixture.run("policy shadow s --enforce --digest 000000000000", 1);
     assert_has(&other, "review it again");
     assert_has(&agent.call("a", &json!({})), "[POLICY DENIED]");
-    office.run(
+    fixture.run(
         &format!("policy shadow s --enforce --digest {digest:.12}"),
         0,
     );

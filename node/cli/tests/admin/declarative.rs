@@ -16,29 +16,29 @@ use crate::tools::fixture::{ClusterFixture, tool};
 
 const OPEN: &str = "policies: {open: {document: {version: '1', default: allow}}}\n";
 
-fn stdout(office: &ClusterFixture, arguments: &[&str]) -> String {
-    let output = office.nodes[0].run_with(arguments, "");
+fn stdout(fixture: &ClusterFixture, arguments: &[&str]) -> String {
+    let output = fixture.nodes[0].run_with(arguments, "");
     assert!(output.status.success(), "{output:?}");
     text(&output.stdout)
 }
 
 /// A cluster with an object of each kind.
 fn populated() -> ClusterFixture {
-    let office = ClusterFixture::of(1, "");
-    office.run("credential set shop --from env:VALUE", 0);
-    office.server(
+    let fixture = ClusterFixture::of(1, "");
+    fixture.run("credential set shop --from env:VALUE", 0);
+    fixture.server(
         "shop --header X-Key:stored:shop",
         &[json!([tool("a", ""), tool("x", "")])],
     );
-    office.agent("shop", &json!({"a": {"deny": "No."}}));
-    let draft = office.file("draft.json", &json!({"version": "1"}));
-    office.run(&format!("policy apply shop {draft} --shadow"), 0);
-    office.user("bob", "approver --server shop");
-    office.user("cat", "approver");
-    office.user("dan", "administrator");
-    office.run("audit capture all --retention 30d", 0);
-    office.run("two-person loosens", 0);
-    office
+    fixture.agent("shop", &json!({"a": {"deny": "No."}}));
+    let draft = fixture.file("draft.json", &json!({"version": "1"}));
+    fixture.run(&format!("policy apply shop {draft} --shadow"), 0);
+    fixture.user("bob", "approver --server shop");
+    fixture.user("cat", "approver");
+    fixture.user("dan", "administrator");
+    fixture.run("audit capture all --retention 30d", 0);
+    fixture.run("two-person loosens", 0);
+    fixture
 }
 
 #[test]
@@ -83,57 +83,57 @@ fn an_export_applied_to_an_empty_cluster_exports_the_same_and_a_second_apply_doe
 
 #[test]
 fn the_example_repository_applies() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/gitops/config");
     assert_has(
-        &office.run(&format!("apply {}", config.display()), 0),
+        &fixture.run(&format!("apply {}", config.display()), 0),
         "support-bot tbg_",
     );
-    office.run(&format!("plan {} --prune", config.display()), 0);
+    fixture.run(&format!("plan {} --prune", config.display()), 0);
 }
 
 #[test]
 fn objects_are_removed_only_with_prune_and_everything_only_with_a_further_flag() {
-    let office = ClusterFixture::of(1, "");
-    office.server("shop", &[json!([])]);
-    office.agent("shop", &json!({}));
-    let file = office.file("c.yaml", &OPEN);
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("shop", &[json!([])]);
+    fixture.agent("shop", &json!({}));
+    let file = fixture.file("c.yaml", &OPEN);
     assert_has(
-        &office.run(&format!("apply {file}"), 0),
+        &fixture.run(&format!("apply {file}"), 0),
         "removed only with --prune",
     );
-    let empty = office.home.path().join("empty");
+    let empty = fixture.home.path().join("empty");
     fs::create_dir(&empty).unwrap();
     let prune_all = format!("apply {} --prune", empty.display());
-    assert_has(&office.run(&prune_all, 2), "--allow-empty");
-    assert_has(&stdout(&office, &["export"]), "shop");
+    assert_has(&fixture.run(&prune_all, 2), "--allow-empty");
+    assert_has(&stdout(&fixture, &["export"]), "shop");
     assert_has(
-        &office.run(&format!("apply {file} --prune"), 0),
+        &fixture.run(&format!("apply {file} --prune"), 0),
         "- server shop",
     );
-    assert!(!stdout(&office, &["export"]).contains("shop"));
-    office.run(&format!("{prune_all} --allow-empty"), 0);
-    assert_eq!(office.json("policy list"), json!([]));
+    assert!(!stdout(&fixture, &["export"]).contains("shop"));
+    fixture.run(&format!("{prune_all} --allow-empty"), 0);
+    assert_eq!(fixture.json("policy list"), json!([]));
 }
 
 #[test]
 fn a_reviewed_plan_is_refused_once_the_cluster_or_the_files_have_changed() {
-    let office = ClusterFixture::of(1, "");
-    let file = office.file("c.yaml", &OPEN);
+    let fixture = ClusterFixture::of(1, "");
+    let file = fixture.file("c.yaml", &OPEN);
     let id = || {
-        let said = office.run(&format!("plan {file}"), 3);
+        let said = fixture.run(&format!("plan {file}"), 3);
         Regex::new(r"plan (\w+):").unwrap().captures(&said).unwrap()[1].to_owned()
     };
     let first = id();
-    office.user("bob", "reader");
+    fixture.user("bob", "reader");
     assert_has(
-        &office.run(&format!("apply {file} --plan {first}"), 6),
+        &fixture.run(&format!("apply {file} --plan {first}"), 6),
         "TB-APPLY-OUTDATED",
     );
     let second = id();
-    office.file("c.yaml", &OPEN.replace("open", "wide"));
-    office.run(&format!("apply {file} --plan {second}"), 6);
-    office.run(&format!("apply {file} --plan {}", id()), 0);
+    fixture.file("c.yaml", &OPEN.replace("open", "wide"));
+    fixture.run(&format!("apply {file} --plan {second}"), 6);
+    fixture.run(&format!("apply {file} --plan {}", id()), 0);
 }
 
 #[test]
@@ -151,18 +151,18 @@ fn pinned_hashes_replace_trust_on_first_use() {
 
 #[test]
 fn a_token_works_at_its_servers_name_and_keeps_working_under_another_policy() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     for name in ["shop", "other"] {
-        office.server(name, &[json!([tool("x", "")])]);
+        fixture.server(name, &[json!([tool("x", "")])]);
     }
-    office.run(&format!("apply {}", office.file("c.yaml", &OPEN)), 0);
-    let grant = office.json("grant create g --server shop");
+    fixture.run(&format!("apply {}", fixture.file("c.yaml", &OPEN)), 0);
+    let grant = fixture.json("grant create g --server shop");
     let call = |name: &str| {
-        let url = format!("{}/mcp/{name}", office.nodes[0].address("data"));
+        let url = format!("{}/mcp/{name}", fixture.nodes[0].address("data"));
         http::call(&url, grant["token"].as_str().unwrap())
     };
     assert_has(&call("shop/").body, "POLICY DENIED");
-    office.run("grant set g --policy open", 0);
+    fixture.run("grant set g --policy open", 0);
     for path in ["shop/", "shop"] {
         assert_has(&call(path).body, "ran");
     }
@@ -176,32 +176,32 @@ fn a_token_works_at_its_servers_name_and_keeps_working_under_another_policy() {
 
 #[test]
 fn a_policy_has_authors_and_can_be_compared_and_rolled_back() {
-    let office = ClusterFixture::of(1, "");
-    office.apply("p", &json!({"first": {"deny": "No."}}));
-    let (_, ann) = office.user("ann", "administrator");
-    let file = office.file("p.json", &json!({"version": "1", "default": "allow"}));
+    let fixture = ClusterFixture::of(1, "");
+    fixture.apply("p", &json!({"first": {"deny": "No."}}));
+    let (_, ann) = fixture.user("ann", "administrator");
+    let file = fixture.file("p.json", &json!({"version": "1", "default": "allow"}));
     assert_has(
-        &office.run(&format!("policy diff p {file}"), 0),
+        &fixture.run(&format!("policy diff p {file}"), 0),
         "loosens   first",
     );
-    office.run(&format!("policy apply p {file} {ann}"), 0);
-    assert_has(&office.run("policy history p", 0), "ann");
-    assert_has(&office.run("policy show p --revision 1", 0), "first");
-    office.run("policy rollback p", 0);
-    let active = office.json("policy show p");
+    fixture.run(&format!("policy apply p {file} {ann}"), 0);
+    assert_has(&fixture.run("policy history p", 0), "ann");
+    assert_has(&fixture.run("policy show p --revision 1", 0), "first");
+    fixture.run("policy rollback p", 0);
+    let active = fixture.json("policy show p");
     assert_eq!(active["revision"], 3);
     assert_has(active["text"].as_str().unwrap(), "first");
 }
 
 #[test]
 fn a_renamed_user_keeps_tokens_and_used_quota() {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([tool("a", "")])]);
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
     let limit = json!({"counter": "c", "scope": "owner", "window": "day", "max": 2});
-    let agent = office.agent("s", &json!({"a": {"limits": [limit]}}));
+    let agent = fixture.agent("s", &json!({"a": {"limits": [limit]}}));
     assert_has(&agent.call("a", &json!({})), "ran");
-    office.run("user rename ann anne", 0);
-    let users = office.json("user list");
+    fixture.run("user rename ann anne", 0);
+    let users = fixture.json("user list");
     assert_eq!(
         (&users[0]["name"], &users[1]),
         (&json!("anne"), &json!(null))
@@ -209,8 +209,11 @@ fn a_renamed_user_keeps_tokens_and_used_quota() {
     assert_has(&agent.call("a", &json!({})), "ran");
     assert_has(&agent.call("a", &json!({})), "DENIED");
     let export = |user: &str, code| {
-        let (dir, into) = (office.nodes[0].dir.display(), office.home.path().join(user));
-        office.run(
+        let (dir, into) = (
+            fixture.nodes[0].dir.display(),
+            fixture.home.path().join(user),
+        );
+        fixture.run(
             &format!("audit export --user {user} {dir} {}", into.display()),
             code,
         );
@@ -222,23 +225,23 @@ fn a_renamed_user_keeps_tokens_and_used_quota() {
 
 #[test]
 fn a_plan_that_leaves_too_few_approvers_is_refused_and_one_warns_of_an_expiring_role() {
-    let office = ClusterFixture::of(1, "");
-    office.user("bob", "approver --expires 3d");
-    office.user("cat", "approver");
-    office.run("two-person always", 0);
+    let fixture = ClusterFixture::of(1, "");
+    fixture.user("bob", "approver --expires 3d");
+    fixture.user("cat", "approver");
+    fixture.run("two-person always", 0);
     for roles in [
         "{}",
         "{bob: {role: approver}, cat: {role: approver, expires: 2020-01-01}}",
     ] {
-        let file = office.file("c.yaml", &format!("{OPEN}roles: {roles}"));
+        let file = fixture.file("c.yaml", &format!("{OPEN}roles: {roles}"));
         assert_has(
-            &office.run(&format!("plan {file} --prune"), 2),
+            &fixture.run(&format!("plan {file} --prune"), 2),
             "at least two approvers",
         );
     }
-    let file = office.file("c.yaml", &"roles: {bob: {role: approver}}");
+    let file = fixture.file("c.yaml", &"roles: {bob: {role: approver}}");
     assert_has(
-        &office.run(&format!("plan {file}"), 0),
+        &fixture.run(&format!("plan {file}"), 0),
         "the role of `bob` ends at",
     );
 }

@@ -62,28 +62,28 @@ impl Receiver {
     }
 }
 
-pub(crate) fn store(office: &ClusterFixture, name: &str, value: &str) {
-    let set = office.nodes[0].run_with(&["credential", "set", name, "--from", "env:VALUE"], value);
+pub(crate) fn store(fixture: &ClusterFixture, name: &str, value: &str) {
+    let set = fixture.nodes[0].run_with(&["credential", "set", name, "--from", "env:VALUE"], value);
     assert!(set.status.success(), "{set:?}");
 }
 
-pub(crate) fn wait_until_exported(office: &ClusterFixture) {
+pub(crate) fn wait_until_exported(fixture: &ClusterFixture) {
     let is_done = |all: Value| {
         all.as_array()
             .unwrap()
             .iter()
             .all(|one| one["backlog"] == 0)
     };
-    eventually(|| is_done(office.json("destination list")).then_some(()));
+    eventually(|| is_done(fixture.json("destination list")).then_some(()));
 }
 
 #[test]
 fn an_export_waits_for_its_receiver_and_another_node_continues_it() {
-    let mut office = ClusterFixture::of(3, "");
-    office.server("s", &[json!([tool("a", "")])]);
-    let (agent, receiver) = (office.agent("s", &json!({})), Receiver::new(401, 4000));
-    store(&office, "token", "SECRET-CANARY");
-    office.run(
+    let mut fixture = ClusterFixture::of(3, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let (agent, receiver) = (fixture.agent("s", &json!({})), Receiver::new(401, 4000));
+    store(&fixture, "token", "SECRET-CANARY");
+    fixture.run(
         &format!(
             "destination add siem --type http --url {} --credential token",
             receiver.url
@@ -93,7 +93,7 @@ fn an_export_waits_for_its_receiver_and_another_node_continues_it() {
     assert_has(&agent.call("a", &json!({"card": "VALUE-CANARY"})), "ran");
     let error = eventually(|| {
         Some(
-            office.json("destination list")[0]["error"]
+            fixture.json("destination list")[0]["error"]
                 .as_str()?
                 .to_owned(),
         )
@@ -102,7 +102,7 @@ fn an_export_waits_for_its_receiver_and_another_node_continues_it() {
         error,
         "the receiver responded with 401 Unauthorized; check the credential"
     );
-    let metrics = office.metrics();
+    let metrics = fixture.metrics();
     assert_has(
         &metrics,
         r#"tollbook_destination_failing{destination="siem",type="http"} 1"#,
@@ -120,12 +120,12 @@ fn an_export_waits_for_its_receiver_and_another_node_continues_it() {
         [&call["user"], &call["tool"], &call["outcome"]],
         ["ann", "a", "ok"]
     );
-    wait_until_exported(&office);
+    wait_until_exported(&fixture);
     let indexes =
         |events: &[Value]| Vec::from_iter(events.iter().map(|it| it["index"].as_u64().unwrap()));
     let before = indexes(&receiver.lines());
-    office.nodes[0].kill();
-    let agent = agent.at(&office.nodes[1]);
+    fixture.nodes[0].kill();
+    let agent = agent.at(&fixture.nodes[1]);
     eventually(|| {
         agent
             .call("a", &json!({"later": 1}))
@@ -143,28 +143,28 @@ fn an_export_waits_for_its_receiver_and_another_node_continues_it() {
         "Bearer SECRET-CANARY"
     );
     assert!(!json!(receiver.lines()).to_string().contains("CANARY"));
-    assert!(!office.nodes[0].log().contains("CANARY"));
+    assert!(!fixture.nodes[0].log().contains("CANARY"));
 }
 
 #[test]
 fn compare_names_the_records_that_a_copy_lacks_or_has_changed() {
     let folder = tempfile::tempdir().unwrap();
-    let office = ClusterFixture::of(
+    let fixture = ClusterFixture::of(
         1,
         &format!("[export]\ndir = \"{}\"\n", folder.path().display()),
     );
-    office.server("s", &[json!([tool("a", "")])]);
+    fixture.server("s", &[json!([tool("a", "")])]);
     // As after a crash in the middle of a line.
     fs::write(folder.path().join("raw.log"), r#"{"log":"#).unwrap();
-    office.run("destination add raw --type file --format raw", 0);
-    wait_until_exported(&office);
+    fixture.run("destination add raw --type file --format raw", 0);
+    wait_until_exported(&fixture);
     let copy = fs::read_to_string(folder.path().join("raw.log")).unwrap();
     let compare = |lines: &[String], flags: &str, code| {
         let (dir, file) = (
-            office.nodes[0].dir.display(),
-            office.file("copy", &lines.join("\r\n")),
+            fixture.nodes[0].dir.display(),
+            fixture.file("copy", &lines.join("\r\n")),
         );
-        office.run(&format!("audit compare {dir} {file} {flags}"), code)
+        fixture.run(&format!("audit compare {dir} {file} {flags}"), code)
     };
     let mut lines: Vec<String> = copy.lines().skip(1).map(str::to_owned).collect();
     assert_has(
@@ -198,14 +198,14 @@ fn compare_names_the_records_that_a_copy_lacks_or_has_changed() {
 
 #[test]
 fn tail_resumes_from_its_cursor_file() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let tail = format!(
         "audit tail --from 1 --output jsonl --cursor-file {}",
-        office.file("cursor", &"")
+        fixture.file("cursor", &"")
     );
-    let first = office.run(&tail, 0);
-    office.run("audit hold add between --reason Test", 0);
-    let all = first + &office.run(&tail, 0);
+    let first = fixture.run(&tail, 0);
+    fixture.run("audit hold add between --reason Test", 0);
+    let all = first + &fixture.run(&tail, 0);
     let index = |line: &str| {
         serde_json::from_str::<Value>(line).unwrap()["index"]
             .as_u64()
@@ -220,17 +220,17 @@ fn tail_resumes_from_its_cursor_file() {
         ("999999", "beyond the end"),
         ("1 other/log", "another audit log"),
     ] {
-        office.file("cursor", &cursor);
-        assert_has(&office.run(&tail, 1), why);
+        fixture.file("cursor", &cursor);
+        assert_has(&fixture.run(&tail, 1), why);
     }
 }
 
 /// Slack and Teams, for pending approvals.
-fn add_chats(office: &ClusterFixture) -> [Receiver; 2] {
+fn add_chats(fixture: &ClusterFixture) -> [Receiver; 2] {
     let [slack, teams] = [200, 200].map(|status| Receiver::new(status, 28_000));
     for (kind, receiver) in [("slack", &slack), ("teams", &teams)] {
-        store(office, kind, &format!("{}/URL-CANARY", receiver.url));
-        office.run(
+        store(fixture, kind, &format!("{}/URL-CANARY", receiver.url));
+        fixture.run(
             &format!(
                 "destination add {kind} --type {kind} --credential {kind} --event approval.pending"
             ),
@@ -242,10 +242,10 @@ fn add_chats(office: &ClusterFixture) -> [Receiver; 2] {
 
 #[test]
 fn each_kind_of_notification_is_sent_once_without_arguments() {
-    let mut office = ClusterFixture::of(1, "");
-    let (hook, chats) = (Receiver::new(503, 28_000), add_chats(&office));
-    store(&office, "key", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
-    office.run(
+    let mut fixture = ClusterFixture::of(1, "");
+    let (hook, chats) = (Receiver::new(503, 28_000), add_chats(&fixture));
+    store(&fixture, "key", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
+    fixture.run(
         &format!(
             "destination add hook --type webhook --url {} --credential key",
             hook.url
@@ -253,12 +253,12 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
         0,
     );
     assert_has(
-        &office.run("destination test hook", 3),
+        &fixture.run("destination test hook", 3),
         "503 Service Unavailable",
     );
     *hook.status.lock() = 200;
-    let server = office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
-    let agent = office.agent("s", &json!({"a": always_asks()}));
+    let server = fixture.server("s", &[json!([tool("a", ""), tool("b", "")])]);
+    let agent = fixture.agent("s", &json!({"a": always_asks()}));
     agent.call("a", &json!({"card": "VALUE-CANARY"}));
     let pending = hook.find(|one| one["type"] == "approval.pending");
     assert_eq!(
@@ -267,7 +267,7 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
     );
     assert_eq!(
         pending["data"]["link"],
-        office.nodes[0].address("admin") + "/console/#/approvals"
+        fixture.nodes[0].address("admin") + "/console/#/approvals"
     );
     server.lock().answer = mock::response(502, "", "");
     (0..5).for_each(|_| drop(agent.call("b", &json!({}))));
@@ -282,16 +282,16 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
         "c"
     );
     // The cluster is idle when this becomes due.
-    office.run("grant create soon --server s --expires 604803s", 0);
+    fixture.run("grant create soon --server s --expires 604803s", 0);
     assert_eq!(
         hook.find(|one| one["type"] == "token.expiring")["data"]["grants"],
         "soon"
     );
     for approver in ["bob", "cat"] {
-        office.user(approver, "approver");
+        fixture.user(approver, "approver");
     }
-    office.run("two-person always", 0);
-    office.run("two-person never --break-glass Outage", 0);
+    fixture.run("two-person always", 0);
+    fixture.run("two-person never --break-glass Outage", 0);
     assert_eq!(
         hook.find(|one| one["type"] == "break_glass.used")["data"]["reason"],
         "Outage"
@@ -305,22 +305,22 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
         )
     };
     assert_eq!((hook.lines().len(), ids().len()), (5, 5));
-    office.nodes[0].kill();
-    office.nodes[0].restart();
-    check_chats(&office, &hook, chats);
+    fixture.nodes[0].kill();
+    fixture.nodes[0].restart();
+    check_chats(&fixture, &hook, chats);
 }
 
 /// A malicious name stays text, and no secret appears anywhere.
-fn check_chats(office: &ClusterFixture, hook: &Receiver, [slack, teams]: [Receiver; 2]) {
+fn check_chats(fixture: &ClusterFixture, hook: &Receiver, [slack, teams]: [Receiver; 2]) {
     let name = "<!channel> [x](http://y) {{DATE(1)}}";
     let token =
-        office.nodes[0].json(&["role", "add", name, "--role", "administrator"])["token"].clone();
+        fixture.nodes[0].json(&["role", "add", name, "--role", "administrator"])["token"].clone();
     let flag = format!(
         "--token-file={}",
-        office.file("token", &token.as_str().unwrap())
+        fixture.file("token", &token.as_str().unwrap())
     );
     for kind in ["slack", "teams"] {
-        office.run(&format!("destination test {kind} {flag}"), 0);
+        fixture.run(&format!("destination test {kind} {flag}"), 0);
     }
     let [in_slack, in_teams] = [&slack, &teams].map(Receiver::lines);
     assert_eq!(
@@ -336,21 +336,21 @@ fn check_chats(office: &ClusterFixture, hook: &Receiver, [slack, teams]: [Receiv
         *run,
         json!({"type": "TextRun", "text": "user: <!channel> [x](http://y) { {DATE(1)}}"})
     );
-    let all = json!([hook.lines(), in_slack, in_teams]).to_string() + &office.nodes[0].log();
-    assert!(!(all + &office.run("destination list", 0)).contains("CANARY"));
+    let all = json!([hook.lines(), in_slack, in_teams]).to_string() + &fixture.nodes[0].log();
+    assert!(!(all + &fixture.run("destination list", 0)).contains("CANARY"));
 }
 
-fn start_witness(office: &ClusterFixture, key: &Path) -> (Process, String) {
+fn start_witness(fixture: &ClusterFixture, key: &Path) -> (Process, String) {
     let mut command = tollbook();
     command
         .args(["audit", "witness", "--listen", "127.0.0.1:0", "--key"])
         .arg(key);
     command
         .arg("--trust")
-        .arg(office.nodes[0].dir.join("trust.policy"));
+        .arg(fixture.nodes[0].dir.join("trust.policy"));
     command
         .arg("--kept")
-        .arg(office.home.path().join("witnessed"));
+        .arg(fixture.home.path().join("witnessed"));
     let mut witness = Process::spawn(&mut command);
     let url = witness.line();
     (witness, url)
@@ -358,28 +358,28 @@ fn start_witness(office: &ClusterFixture, key: &Path) -> (Process, String) {
 
 #[test]
 fn every_node_gets_the_witnesss_signature_and_a_wrong_key_is_an_error() {
-    let office = ClusterFixture::of(3, "");
-    let [file, other] = ["witness.key", "other.key"].map(|name| office.home.path().join(name));
+    let fixture = ClusterFixture::of(3, "");
+    let [file, other] = ["witness.key", "other.key"].map(|name| fixture.home.path().join(name));
     let [key, wrong] = [&file, &other].map(|it| create_witness_key(it, "auditor.example").unwrap());
-    let (_witness, url) = start_witness(&office, &file);
-    office.run(
+    let (_witness, url) = start_witness(&fixture, &file);
+    fixture.run(
         &format!("destination add w --type witness --url {url} --key {wrong}"),
         0,
     );
     eventually(|| {
-        office
+        fixture
             .run("destination list", 0)
             .contains("check the destination's key")
             .then_some(())
     });
-    office.run(
+    fixture.run(
         &format!("destination add w --type witness --url {url} --key {key} --replace"),
         0,
     );
-    let own = text(&fs::read(office.nodes[0].dir.join("trust.policy")).unwrap());
+    let own = text(&fs::read(fixture.nodes[0].dir.join("trust.policy")).unwrap());
     let log = own.lines().find(|line| line.starts_with("log ")).unwrap();
-    let trust = office.file("trust", &format!("{log}\nwitness w {key}\nquorum w\n"));
-    for node in &office.nodes {
+    let trust = fixture.file("trust", &format!("{log}\nwitness w {key}\nquorum w\n"));
+    for node in &fixture.nodes {
         let verify = ["audit", "verify", "--trust", &trust];
         eventually(|| node.run_with(&verify, "").status.success().then_some(()));
     }
@@ -387,8 +387,8 @@ fn every_node_gets_the_witnesss_signature_and_a_wrong_key_is_an_error() {
 
 #[test]
 fn a_destination_that_could_not_work_or_would_leak_is_refused() {
-    let office = ClusterFixture::of(1, "");
-    store(&office, "plain", "not-a-secret-or-url");
+    let fixture = ClusterFixture::of(1, "");
+    store(&fixture, "plain", "not-a-secret-or-url");
     for (flags, why) in [
         ("--type file", "set `dir` under `[export]`"),
         ("--type file --url /etc/passwd", "takes no `url`"),
@@ -437,32 +437,32 @@ fn a_destination_that_could_not_work_or_would_leak_is_refused() {
             "public key",
         ),
     ] {
-        assert_has(&office.run(&format!("destination add d {flags}"), 2), why);
+        assert_has(&fixture.run(&format!("destination add d {flags}"), 2), why);
     }
-    assert_eq!(office.json("destination list"), json!([]));
+    assert_eq!(fixture.json("destination list"), json!([]));
 }
 
 #[test]
 fn files_manage_destinations_and_a_restore_keeps_them() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let wanted = json!({
         "destinations": {"siem": {"type": "http", "url": Receiver::new(200, 1 << 20).url, "skip_existing": true}},
         "settings": {"retention": "365d"},
     });
-    let file = office.file("all.json", &wanted);
-    let plan = office.run(&format!("apply {file}"), 0);
+    let file = fixture.file("all.json", &wanted);
+    let plan = fixture.run(&format!("apply {file}"), 0);
     assert_has(&plan, "+ destination siem  (widens access)");
     assert_has(&plan, "forever -> 365d");
-    assert_eq!(office.json(&format!("plan {file}"))["changes"], json!([]));
-    let exported = office.run("export", 0);
-    let plan = office.json(&format!(
+    assert_eq!(fixture.json(&format!("plan {file}"))["changes"], json!([]));
+    let exported = fixture.run("export", 0);
+    let plan = fixture.json(&format!(
         "plan {} --prune --allow-empty",
-        office.file("all.yaml", &exported)
+        fixture.file("all.yaml", &exported)
     ));
     assert_eq!(plan["changes"], json!([]));
-    office.run("audit hold add case --reason Litigation", 0);
-    let [backup, dir] = ["backup", "restored"].map(|name| office.home.path().join(name));
-    office.run(&format!("backup create {}", backup.display()), 0);
+    fixture.run("audit hold add case --reason Litigation", 0);
+    let [backup, dir] = ["backup", "restored"].map(|name| fixture.home.path().join(name));
+    fixture.run(&format!("backup create {}", backup.display()), 0);
     let mut restore = tollbook();
     restore
         .args(["backup", "restore"])
@@ -471,7 +471,7 @@ fn files_manage_destinations_and_a_restore_keeps_them() {
         .arg(&dir);
     restore
         .args(["--grants", "keep", "--seal-key"])
-        .arg(office.nodes[0].dir.join("keys/seal.key"));
+        .arg(fixture.nodes[0].dir.join("keys/seal.key"));
     restore.args(Node::LISTENERS);
     let restored = restore.output().unwrap();
     assert!(restored.status.success(), "{restored:?}");
@@ -482,15 +482,15 @@ fn files_manage_destinations_and_a_restore_keeps_them() {
 
 #[test]
 fn metrics_can_be_scraped_by_any_address_but_not_by_any_name() {
-    let office = ClusterFixture::of(1, "");
-    let admin = office.nodes[0].address("admin").replace("http://", "");
+    let fixture = ClusterFixture::of(1, "");
+    let admin = fixture.nodes[0].address("admin").replace("http://", "");
     for (host, status) in [
         ("10.1.2.3:7301", 200),
         ("[fd00::1]:7301", 200),
         ("other.example", 403),
     ] {
         let mut stream = std::net::TcpStream::connect(&admin).unwrap();
-        let head = format!("Host: {host}\r\nAuthorization: Bearer {}", office.token());
+        let head = format!("Host: {host}\r\nAuthorization: Bearer {}", fixture.token());
         std::io::Write::write_all(
             &mut stream,
             format!("GET /metrics HTTP/1.1\r\n{head}\r\n\r\n").as_bytes(),
@@ -502,9 +502,9 @@ fn metrics_can_be_scraped_by_any_address_but_not_by_any_name() {
 
 #[test]
 fn a_json_log_has_only_json_even_when_the_node_does_not_start() {
-    let office = ClusterFixture::of(1, "[log]\nformat = \"json\"\n");
-    let second = office.run("serve", 1);
-    for line in office.nodes[0].log().lines().chain(second.lines()) {
+    let fixture = ClusterFixture::of(1, "[log]\nformat = \"json\"\n");
+    let second = fixture.run("serve", 1);
+    for line in fixture.nodes[0].log().lines().chain(second.lines()) {
         let line: Value = serde_json::from_str(line).expect(line);
         assert!(line["fields"]["message"].is_string() && line["timestamp"].is_string());
     }

@@ -4,24 +4,27 @@ use serde_json::json;
 
 use tollbook_kit::assert_has;
 
-use super::{ALL, listed, office, runs};
+use super::{ALL, fixture, listed, runs};
 use crate::tools::fixture::{ClusterFixture, tool};
 
 #[test]
 fn servers_are_added_and_removed_without_a_new_token() {
-    let office = office(1);
-    let agent = office
+    let fixture = fixture(1);
+    let agent = fixture
         .granted("ann --server shop --policy open")
         .to(ALL)
         .in_session();
     assert_eq!(listed(&agent), ["shop_x"]);
-    office.run("grant add-server ann wiki --policy open --prefix docs", 0);
+    fixture.run("grant add-server ann wiki --policy open --prefix docs", 0);
     assert_eq!(listed(&agent), ["docs_x", "shop_x"]);
     assert!(runs(&agent, "docs_x", &json!({})) && runs(&agent, "shop_x", &json!({})));
-    assert_has(&office.run("grant show ann", 0), "ready");
-    for grant in ["ann", office.json("grant show ann")["id"].as_str().unwrap()] {
+    assert_has(&fixture.run("grant show ann", 0), "ready");
+    for grant in [
+        "ann",
+        fixture.json("grant show ann")["id"].as_str().unwrap(),
+    ] {
         for command in ["calls", "search"] {
-            let calls = office.run(
+            let calls = fixture.run(
                 &format!("audit {command} --grant {grant} --output jsonl"),
                 0,
             );
@@ -31,19 +34,19 @@ fn servers_are_added_and_removed_without_a_new_token() {
             );
         }
     }
-    office.run("grant remove-server ann shop", 0);
+    fixture.run("grant remove-server ann shop", 0);
     assert_eq!(listed(&agent), ["docs_x"]);
     assert!(runs(&agent, "docs_x", &json!({})));
     assert_has(&agent.call("shop_x", &json!({})), "Unknown tool");
-    office.run("grant revoke ann", 0);
+    fixture.run("grant revoke ann", 0);
     assert_has(&agent.call("docs_x", &json!({})), "HTTP/1.1 401");
 }
 
 #[test]
 fn bad_input_is_refused_and_changes_nothing() {
-    let office = office(1);
-    office.granted("ann --server shop --policy open");
-    let (before, records) = (office.run("export", 0), office.records("admin"));
+    let fixture = fixture(1);
+    fixture.granted("ann --server shop --policy open");
+    let (before, records) = (fixture.run("export", 0), fixture.records("admin"));
     for (line, why) in [
         (
             "create bob --server shop --server shop",
@@ -58,39 +61,39 @@ fn bad_input_is_refused_and_changes_nothing() {
         ("remove-server ann wiki", "does not have this server"),
     ] {
         let words = Vec::from_iter(["grant"].into_iter().chain(line.split(' ')));
-        let output = office.nodes[0].run_with(&words, "");
+        let output = fixture.nodes[0].run_with(&words, "");
         assert!(!output.status.success(), "{line}");
         assert_has(&String::from_utf8_lossy(&output.stderr), why);
     }
     assert_eq!(
-        (office.run("export", 0), office.records("admin")),
+        (fixture.run("export", 0), fixture.records("admin")),
         (before, records)
     );
 }
 
 #[test]
 fn a_grant_has_at_most_256_servers() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let names = Vec::from_iter((0..257).map(|number| format!("s{number}")));
     let servers = names
         .iter()
         .map(|name| (name.clone(), json!({"url": "http://127.0.0.1:9/"})));
     let file = json!({"servers": serde_json::Map::from_iter(servers)});
-    office.run(&format!("apply {}", office.file("c.json", &file)), 0);
+    fixture.run(&format!("apply {}", fixture.file("c.json", &file)), 0);
     let create = format!("grant create ann --server {}", names.join(" --server "));
-    assert_has(&office.run(&create, 2), "at most 256 servers");
-    office.run(create.trim_end_matches(" --server s256"), 0);
+    assert_has(&fixture.run(&create, 2), "at most 256 servers");
+    fixture.run(create.trim_end_matches(" --server s256"), 0);
     assert_has(
-        &office.run("grant add-server ann s256", 2),
+        &fixture.run("grant add-server ann s256", 2),
         "at most 256 servers",
     );
 }
 
 #[test]
 fn apply_changes_the_servers_and_export_gives_them_back() {
-    let office = office(1);
-    office.server("mail", &[json!([tool("x", "")])]);
-    let agent = office.granted("ann --server shop --policy open").to(ALL);
+    let fixture = fixture(1);
+    fixture.server("mail", &[json!([tool("x", "")])]);
+    let agent = fixture.granted("ann --server shop --policy open").to(ALL);
     for (servers, tools) in [
         (
             "{shop: {}, wiki: {prefix: docs}}",
@@ -104,14 +107,14 @@ fn apply_changes_the_servers_and_export_gives_them_back() {
         ("{shop: {}}", &["shop_x"]),
     ] {
         let text = format!("grants: {{ann: {{policy: open, servers: {servers}}}}}");
-        office.run(&format!("apply {}", office.file("c.yaml", &text)), 0);
+        fixture.run(&format!("apply {}", fixture.file("c.yaml", &text)), 0);
         assert_eq!(listed(&agent), tools, "{servers}");
         let (exported, records) = (
-            office.nodes[0].run_with(&["export"], ""),
-            office.records("admin"),
+            fixture.nodes[0].run_with(&["export"], ""),
+            fixture.records("admin"),
         );
-        let exported = office.file("all.yaml", &String::from_utf8_lossy(&exported.stdout));
-        office.run(&format!("apply {exported} --prune"), 0);
-        assert_eq!(office.records("admin"), records, "{servers}");
+        let exported = fixture.file("all.yaml", &String::from_utf8_lossy(&exported.stdout));
+        fixture.run(&format!("apply {exported} --prune"), 0);
+        assert_eq!(fixture.records("admin"), records, "{servers}");
     }
 }

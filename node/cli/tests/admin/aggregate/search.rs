@@ -20,7 +20,7 @@ fn lines(text: &str) -> Vec<Value> {
 }
 
 /// Adds the servers, and returns the flags that name them.
-fn add_published(office: &ClusterFixture) -> String {
+fn add_published(fixture: &ClusterFixture) -> String {
     let lists = std::env::var_os("TOLLBOOK_TOOL_LISTS").expect("the lists' folder is named");
     let files = std::fs::read_dir(Path::new(&lists).join("published")).unwrap();
     let mut flags = Vec::new();
@@ -29,7 +29,7 @@ fn add_published(office: &ClusterFixture) -> String {
             let all = lines(&std::fs::read_to_string(&file).unwrap());
             let tools = all.iter().filter_map(|line| line.get("tool").cloned());
             let name = file.file_stem().unwrap().to_str().unwrap();
-            office.server(name, &[tools.collect()]);
+            fixture.server(name, &[tools.collect()]);
             flags.push(format!("--server {name}"));
         }
     }
@@ -69,9 +69,9 @@ fn bm25(tools: &BTreeMap<&str, Vec<String>>, query: &str) -> Vec<String> {
 #[test]
 #[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn search_finds_the_right_tool_more_often_than_bm25_in_a_fraction_of_the_bytes() {
-    let office = ClusterFixture::of(1, "");
-    office.apply("open", &json!({}));
-    let agent = office.granted(&format!("ann --policy open {}", add_published(&office)));
+    let fixture = ClusterFixture::of(1, "");
+    fixture.apply("open", &json!({}));
+    let agent = fixture.granted(&format!("ann --policy open {}", add_published(&fixture)));
     let (whole, agent) = (message_in(&agent.to(ALL).list()), agent.to(SEARCH));
     let tools = whole["result"]["tools"]
         .as_array()

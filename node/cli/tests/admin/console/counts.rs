@@ -8,31 +8,31 @@ use tollbook_kit::{eventually, http};
 
 use crate::tools::fixture::{ClusterFixture, tool};
 
-fn get(office: &ClusterFixture, route: &str) -> Value {
+fn get(fixture: &ClusterFixture, route: &str) -> Value {
     serde_json::from_str(
-        &office
-            .api(0, &office.token(), &format!("GET {route}"), "")
+        &fixture
+            .api(0, &fixture.token(), &format!("GET {route}"), "")
             .body,
     )
     .unwrap()
 }
 
 fn busy() -> ClusterFixture {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
-    let agent = office.agent("s", &json!({"b": {"deny": "No."}}));
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", ""), tool("b", "")])]);
+    let agent = fixture.agent("s", &json!({"b": {"deny": "No."}}));
     for tool in ["a", "b", "a", "a", "b"] {
         agent.call(tool, &json!({}));
     }
-    office
+    fixture
 }
 
 #[test]
 fn counts_are_rebuilt_from_a_damaged_file_and_reading_them_is_not_recorded() {
-    let mut office = busy();
+    let mut fixture = busy();
     for _ in 0..2 {
         let counts = eventually(|| {
-            Some(get(&office, "counts?by=rule,outcome")).filter(|counts| counts["behind"] == 0)
+            Some(get(&fixture, "counts?by=rule,outcome")).filter(|counts| counts["behind"] == 0)
         });
         let rows = counts["rows"]
             .as_array()
@@ -43,14 +43,14 @@ fn counts_are_rebuilt_from_a_damaged_file_and_reading_them_is_not_recorded() {
             Value::from_iter(rows),
             json!([["ok", "", 3], ["denied", "/tools/b/deny", 2]])
         );
-        office.nodes[0].kill();
-        fs::write(office.nodes[0].dir.join("counts-1.json"), "{").unwrap();
-        office.nodes[0].restart();
+        fixture.nodes[0].kill();
+        fs::write(fixture.nodes[0].dir.join("counts-1.json"), "{").unwrap();
+        fixture.nodes[0].restart();
     }
-    assert!(office.records("access").is_empty());
+    assert!(fixture.records("access").is_empty());
     for wrong in ["by=colour", "step=0s", "since=soon", "other=1"] {
         assert_eq!(
-            get(&office, &format!("counts?{wrong}"))["code"],
+            get(&fixture, &format!("counts?{wrong}"))["code"],
             "TB-ADMIN-QUERY"
         );
     }
@@ -58,10 +58,10 @@ fn counts_are_rebuilt_from_a_damaged_file_and_reading_them_is_not_recorded() {
 
 #[test]
 fn pages_have_each_record_once_and_the_newest_first() {
-    let (office, mut before, mut tools) = (busy(), json!(u64::MAX), String::new());
+    let (fixture, mut before, mut tools) = (busy(), json!(u64::MAX), String::new());
     while !before.is_null() {
         let page = get(
-            &office,
+            &fixture,
             &format!("audit/pages?kind=intent&limit=2&before={before}"),
         );
         tools.extend(
@@ -73,20 +73,20 @@ fn pages_have_each_record_once_and_the_newest_first() {
         );
         before = page["before"].clone();
     }
-    assert_eq!((&*tools, office.records("access").len()), ("baaba", 3));
+    assert_eq!((&*tools, fixture.records("access").len()), ("baaba", 3));
 }
 
 #[test]
 fn only_audit_log_files_are_served() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let status = |path: &str, range: &str| {
         let headers = format!(
             "Authorization: Bearer {}\r\nRange: bytes={range}\r\n",
-            office.token()
+            fixture.token()
         );
         http::send(
             "GET",
-            &(office.nodes[0].address("admin") + "/api/v1/audit/log/" + path),
+            &(fixture.nodes[0].address("admin") + "/api/v1/audit/log/" + path),
             &headers,
             "",
         )
@@ -104,5 +104,5 @@ fn only_audit_log_files_are_served() {
         ["0-9", "9-0", "0-99999999", "9999-9999"].map(|range| status("checkpoint", range)),
         [206, 416, 416, 416]
     );
-    assert_eq!(office.records("access").len(), 1);
+    assert_eq!(fixture.records("access").len(), 1);
 }

@@ -90,24 +90,24 @@ pub(crate) fn assert_fits(schema: &Value, text: &str) {
 
 /// Creates the objects that `REQUESTS` needs. Returns an administrator's token and the requests
 /// with their placeholders filled in.
-fn prepare(office: &ClusterFixture) -> (String, String) {
-    office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
+fn prepare(fixture: &ClusterFixture) -> (String, String) {
+    fixture.server("s", &[json!([tool("a", ""), tool("b", "")])]);
     let limit = json!({"counter": "c", "scope": "grant", "window": "day", "max": 9});
     let limited = json!({"limits": [limit]});
-    let agent = office.agent("s", &json!({"a": always_asks(), "b": limited}));
+    let agent = fixture.agent("s", &json!({"a": always_asks(), "b": limited}));
     agent.call("b", &json!({}));
     request_in(&agent.call("a", &json!({"x": 1})));
     let ((token, _), asked) = (
-        office.user("bob", "administrator"),
-        &office.json("approval list")[0],
+        fixture.user("bob", "administrator"),
+        &fixture.json("approval list")[0],
     );
     let day = asked["asked"].as_str().unwrap().get(..10);
     let values = [
         ("ID", &asked["id"]),
         ("CALL", &asked["call"]),
         ("DAY", &json!(day)),
-        ("URL", &office.json("server show s")["url"]),
-        ("HASH", &office.json("server tools s")["hash"]),
+        ("URL", &fixture.json("server show s")["url"]),
+        ("HASH", &fixture.json("server tools s")["hash"]),
         ("TOKEN", &json!(token)),
     ];
     let requests = values
@@ -120,10 +120,10 @@ fn prepare(office: &ClusterFixture) -> (String, String) {
 
 #[test]
 fn real_responses_match_the_openapi_description() {
-    let office = ClusterFixture::of(3, "");
-    let (token, requests) = prepare(&office);
+    let fixture = ClusterFixture::of(3, "");
+    let (token, requests) = prepare(&fixture);
     let (base, all, mut tried) = (
-        office.nodes[0].address("admin"),
+        fixture.nodes[0].address("admin"),
         operations(),
         BTreeSet::new(),
     );
@@ -175,7 +175,7 @@ fn real_responses_match_the_openapi_description() {
             "{method} {path}"
         );
     }
-    let refused = office.api(0, &token, "POST policies/s/check", "{}");
+    let refused = fixture.api(0, &token, "POST policies/s/check", "{}");
     assert_fits(
         &json!({"$ref": "#/components/schemas/Problem"}),
         &refused.body,

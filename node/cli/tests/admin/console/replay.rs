@@ -15,25 +15,25 @@ fn denies(path: &str, op: &str, value: u32) -> Value {
     json!({"deny_if": [{"conditions": [{"path": path, "op": op, "value": value}]}]})
 }
 
-fn draft(office: &ClusterFixture, rules: &Value) -> String {
-    office.file(
+fn draft(fixture: &ClusterFixture, rules: &Value) -> String {
+    fixture.file(
         "draft.json",
         &json!({"version": "1", "tools": {"a": rules}}),
     )
 }
 
 /// Counts the calls that would now be denied, would now be allowed, or are inconclusive.
-fn run_replay(office: &ClusterFixture, rules: &Value) -> [u64; 3] {
-    let found = office.json(&format!("policy rehearse s {}", draft(office, rules)));
+fn run_replay(fixture: &ClusterFixture, rules: &Value) -> [u64; 3] {
+    let found = fixture.json(&format!("policy rehearse s {}", draft(fixture, rules)));
     ["denied", "passed", "unknown"].map(|result| found[result]["count"].as_u64().unwrap())
 }
 
 #[test]
 fn replay_matches_eval_for_the_calls_of_all_nodes() {
-    let mut office = ClusterFixture::of(3, "");
-    office.server("s", &[json!([tool("a", "")])]);
+    let mut fixture = ClusterFixture::of(3, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
     let (agent, mut calls) = (
-        office.agent("s", &json!({"a": denies("args.n", "gt", 80)})),
+        fixture.agent("s", &json!({"a": denies("args.n", "gt", 80)})),
         String::new(),
     );
     for at in 0..90 {
@@ -45,15 +45,15 @@ fn replay_matches_eval_for_the_calls_of_all_nodes() {
             json!({"n": "1"}),
         ][at % 4]
             .clone();
-        agent.at(&office.nodes[at % 3]).call("a", &arguments);
+        agent.at(&fixture.nodes[at % 3]).call("a", &arguments);
         calls += &(json!({"tool": "a", "arguments": arguments}).to_string() + "\n");
     }
     let mut rules = denies("args.n", "lt", 20);
     rules["limits"] = json!([{"counter": "c", "scope": "grant", "window": "month", "max": 1500}]);
     rules["limits"][0]["increment_from"] = "args.n".into();
-    let (file, calls) = (draft(&office, &rules), office.file("calls", &calls));
-    let found = office.json(&format!("policy rehearse s {file}"));
-    let evaluated = office.nodes[0].run_with(
+    let (file, calls) = (draft(&fixture, &rules), fixture.file("calls", &calls));
+    let found = fixture.json(&format!("policy rehearse s {file}"));
+    let evaluated = fixture.nodes[0].run_with(
         &[
             "policy", "eval", "--policy", &file, "--call", &calls, "--jsonl",
         ],
@@ -75,39 +75,42 @@ fn replay_matches_eval_for_the_calls_of_all_nodes() {
         is_among("denied", intent) || (intent["verdict"] == "deny" && !is_among("passed", intent))
     };
     assert_eq!(
-        Vec::from_iter(office.records("intent").iter().map(is_denied)),
+        Vec::from_iter(fixture.records("intent").iter().map(is_denied)),
         evaluated
     );
-    assert!(matches!(run_replay(&office, &rules), [(1..), (1..), 0]));
+    assert!(matches!(run_replay(&fixture, &rules), [(1..), (1..), 0]));
     assert_has(&found.to_string(), "/limits/c");
-    office.nodes[2].kill();
-    let said = office.run(
+    fixture.nodes[2].kill();
+    let said = fixture.run(
         &format!(
             "policy rehearse s {}",
-            draft(&office, &denies("args.n", "gt", 0))
+            draft(&fixture, &denies("args.n", "gt", 0))
         ),
         0,
     );
     assert!(!said.contains("node 3"), "{said}");
-    assert_eq!(run_replay(&office, &denies("args.n", "gt", 0))[2], 0);
+    assert_eq!(run_replay(&fixture, &denies("args.n", "gt", 0))[2], 0);
 }
 
 #[test]
 fn a_call_with_changed_or_erased_arguments_is_inconclusive() {
-    let office = ClusterFixture::of(1, KEEP);
+    let fixture = ClusterFixture::of(1, KEEP);
     // The node's own setting is enough.
-    office.run("audit capture none", 0);
-    office.server("s", &[json!([tool("a", "")])]);
-    let (agent, rules) = (office.agent("s", &json!({})), denies("args.n", "gt", 1));
+    fixture.run("audit capture none", 0);
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let (agent, rules) = (fixture.agent("s", &json!({})), denies("args.n", "gt", 1));
     for n in 1..=3 {
         agent.call("a", &json!({"n": n, "text": "a-kept-canary"}));
     }
-    assert_eq!(run_replay(&office, &rules), [2, 0, 0]);
-    assert_eq!(run_replay(&office, &json!({"schema": "match"})), [0, 0, 0]);
-    assert_eq!(run_replay(&office, &json!({"schema": "closed"})), [3, 0, 0]);
-    assert_eq!(run_replay(&office, &always_asks()), [0, 0, 3]);
-    assert!(hits(office.home.path(), &["a-kept-canary".to_owned()]).is_empty());
-    let file = fs::read_dir(office.nodes[0].dir.join("log/payloads"))
+    assert_eq!(run_replay(&fixture, &rules), [2, 0, 0]);
+    assert_eq!(run_replay(&fixture, &json!({"schema": "match"})), [0, 0, 0]);
+    assert_eq!(
+        run_replay(&fixture, &json!({"schema": "closed"})),
+        [3, 0, 0]
+    );
+    assert_eq!(run_replay(&fixture, &always_asks()), [0, 0, 3]);
+    assert!(hits(fixture.home.path(), &["a-kept-canary".to_owned()]).is_empty());
+    let file = fs::read_dir(fixture.nodes[0].dir.join("log/payloads"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .find(|path| path.extension().is_some_and(|it| it == "tbp"))
@@ -115,27 +118,27 @@ fn a_call_with_changed_or_erased_arguments_is_inconclusive() {
     let mut bytes = fs::read(&file).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(file, bytes).unwrap();
-    assert_eq!(run_replay(&office, &rules), [1, 0, 1]);
-    let created = office.json("grant show s")["created"].clone();
-    office.run(
+    assert_eq!(run_replay(&fixture, &rules), [1, 0, 1]);
+    let created = fixture.json("grant show s")["created"].clone();
+    fixture.run(
         &format!(
             "audit erase --grant s --day {:.10}",
             created.as_str().unwrap()
         ),
         0,
     );
-    assert_eq!(run_replay(&office, &rules), [0, 0, 3]);
+    assert_eq!(run_replay(&fixture, &rules), [0, 0, 3]);
 }
 
 #[test]
 fn without_stored_arguments_replay_uses_only_the_audit_records() {
-    let office = ClusterFixture::of(1, "");
-    office.run("audit capture none", 0);
-    office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({}));
+    let fixture = ClusterFixture::of(1, "");
+    fixture.run("audit capture none", 0);
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({}));
     let open = json!({"version": "1", "default": "allow", "audit": {"clear": ["args.o.n"]}});
-    office.run(
-        &format!("policy apply s {}", office.file("open.json", &open)),
+    fixture.run(
+        &format!("policy apply s {}", fixture.file("open.json", &open)),
         0,
     );
     for arguments in [
@@ -158,7 +161,7 @@ fn without_stored_arguments_replay_uses_only_the_audit_records() {
         (denies("args.o.k", "gt", 1), [0, 0, 2]),
         (after_a_doubt, [0, 0, 3]),
     ] {
-        assert_eq!(run_replay(&office, &rules), wanted, "{rules}");
+        assert_eq!(run_replay(&fixture, &rules), wanted, "{rules}");
     }
-    assert!(!office.nodes[0].dir.join("rehearsal").exists());
+    assert!(!fixture.nodes[0].dir.join("rehearsal").exists());
 }

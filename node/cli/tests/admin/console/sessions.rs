@@ -70,10 +70,10 @@ impl Tab {
 
 #[test]
 fn a_session_has_the_role_of_its_token_and_ends_with_it() {
-    let office = ClusterFixture::of(1, "");
-    let (_, bob) = office.user("bob", "reader");
+    let fixture = ClusterFixture::of(1, "");
+    let (_, bob) = fixture.user("bob", "reader");
     let [mut first, mut second] =
-        [(); 2].map(|()| Tab::of(&office.json(&format!("console --print {bob}"))["link"]));
+        [(); 2].map(|()| Tab::of(&fixture.json(&format!("console --print {bob}"))["link"]));
     first.sign_in();
     second.sign_in();
     assert_has(&first.ask("GET me", "").body, r#""bob","role":"reader""#);
@@ -81,38 +81,38 @@ fn a_session_has_the_role_of_its_token_and_ends_with_it() {
     assert_eq!(first.ask("POST session/links", "").status(), 401);
     first.ask("DELETE session", "");
     assert_has(&first.ask("GET me", "").body, "session has ended");
-    office.run("admin remove bob", 0);
-    office.user("bob", "administrator");
+    fixture.run("admin remove bob", 0);
+    fixture.user("bob", "administrator");
     assert_has(&second.ask("GET me", "").body, "role was removed");
-    office.server("s", &[json!([])]);
+    fixture.server("s", &[json!([])]);
     assert_has(
-        &office.run("grant create g --server s --collect", 6),
+        &fixture.run("grant create g --server s --collect", 6),
         "sso.listen",
     );
-    assert_eq!(office.json("grant list"), json!([]));
+    assert_eq!(fixture.json("grant list"), json!([]));
 }
 
 #[test]
 fn the_console_opens_without_a_quorum() {
-    let mut office = ClusterFixture::of(2, "");
-    office.nodes[1].kill();
-    let mut tab = Tab::of(&office.json("console --print")["link"]);
+    let mut fixture = ClusterFixture::of(2, "");
+    fixture.nodes[1].kill();
+    let mut tab = Tab::of(&fixture.json("console --print")["link"]);
     tab.sign_in();
     assert_has(&tab.ask("GET cluster", "").body, r#""up":false"#);
 }
 
 #[test]
 fn a_link_gives_one_grant_its_token_and_key_and_nothing_else() {
-    let mut office = ClusterFixture::of(1, "\n[people]\nlisten = \"127.0.0.1:0\"\n");
-    let server = office.server("s --header X-Key:own:key", &[json!([tool("a", "")])]);
-    let mut agent = office.agent("s", &json!({"a": {}}));
-    let made = office.json("grant create g --server s --policy s --owner ann --collect");
+    let mut fixture = ClusterFixture::of(1, "\n[people]\nlisten = \"127.0.0.1:0\"\n");
+    let server = fixture.server("s --header X-Key:own:key", &[json!([tool("a", "")])]);
+    let mut agent = fixture.agent("s", &json!({"a": {}}));
+    let made = fixture.json("grant create g --server s --policy s --owner ann --collect");
     assert!(made["token"].is_null());
     let (mut tab, id) = (Tab::of(&made["link"]), made["id"].as_str().unwrap());
     tab.sign_in();
     let own = json!({"items": {"$ref": "#/components/schemas/OwnGrant"}, "maxItems": 1});
     assert_fits(&own, &tab.ask("GET grants", "").body);
-    let other = office.json("grant show s")["id"]
+    let other = fixture.json("grant show s")["id"]
         .as_str()
         .unwrap()
         .to_owned();
@@ -136,12 +136,12 @@ fn a_link_gives_one_grant_its_token_and_key_and_nothing_else() {
     );
     tab.ask(&format!("DELETE grants/{id}"), "");
     assert_has(&agent.call("a", &json!({})), "401");
-    office.nodes[0].kill();
+    fixture.nodes[0].kill();
     let secrets = [
         token,
         "a-key-of-ann",
         &tab.code,
         tab.cookie.split_once('=').unwrap().1,
     ];
-    assert!(hits(&office.nodes[0].dir, &secrets.map(str::to_owned)).is_empty());
+    assert!(hits(&fixture.nodes[0].dir, &secrets.map(str::to_owned)).is_empty());
 }

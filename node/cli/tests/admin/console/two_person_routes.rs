@@ -76,16 +76,16 @@ fn every_route_that_is_no_get_is_classified() {
 }
 
 /// The flags of the administrator `root` and the approvers `bob` and `cat`, and `root`'s token.
-fn make_strict(office: &ClusterFixture) -> ([String; 3], String) {
-    let (token, root) = office.user("root", "administrator");
-    let [bob, cat] = ["bob", "cat"].map(|name| office.user(name, "approver").1);
-    office.run("two-person everything", 0);
+fn make_strict(fixture: &ClusterFixture) -> ([String; 3], String) {
+    let (token, root) = fixture.user("root", "administrator");
+    let [bob, cat] = ["bob", "cat"].map(|name| fixture.user(name, "approver").1);
+    fixture.run("two-person everything", 0);
     ([root, bob, cat], token)
 }
 
 /// Runs a command that must require approval. Returns its output and the request's ID.
-fn submit(office: &ClusterFixture, line: &str) -> (String, String) {
-    let said = office.run(line, 75);
+fn submit(fixture: &ClusterFixture, line: &str) -> (String, String) {
+    let said = fixture.run(line, 75);
     let id = Regex::new(r"approval approve (\w+)")
         .unwrap()
         .captures(&said);
@@ -99,35 +99,35 @@ fn one_administrator_changes_nothing_through_any_route() {
 
 #[test]
 fn admin_token_changes_nothing_through_any_route() {
-    try_every_route(|office, _| office.token());
+    try_every_route(|fixture, _| fixture.token());
 }
 
 fn try_every_route(choose_token: fn(&ClusterFixture, String) -> String) {
-    let office = ClusterFixture::of(2, "");
-    let server = office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({}));
+    let fixture = ClusterFixture::of(2, "");
+    let server = fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({}));
     agent.call("a", &json!({"x": 1}));
     server.lock().pages = vec![json!([tool("a", "changed")])];
     agent.list();
-    office.apply("open", &json!({"a": {}}));
-    let open = office.home.path().join("policy.json");
-    office.run(&format!("policy apply s {} --shadow", open.display()), 0);
-    office.server("other", &[json!([])]);
-    office.run("credential set c --from env:VALUE", 0);
-    office.user("gone", "reader");
-    office.run("user remove gone", 0);
+    fixture.apply("open", &json!({"a": {}}));
+    let open = fixture.home.path().join("policy.json");
+    fixture.run(&format!("policy apply s {} --shadow", open.display()), 0);
+    fixture.server("other", &[json!([])]);
+    fixture.run("credential set c --from env:VALUE", 0);
+    fixture.user("gone", "reader");
+    fixture.run("user remove gone", 0);
     let url = mock::serve(|_| mock::response(200, "", ""));
-    office.run(
+    fixture.run(
         &format!("destination add d --type http --url {url} --credential c"),
         0,
     );
-    office.run(
+    fixture.run(
         "audit hold add h --from 2001-01-01 --to 2001-01-02 --reason r",
         0,
     );
-    let (_, token) = make_strict(&office);
+    let (_, token) = make_strict(&fixture);
     assert_has(
-        &submit(&office, "credential remove c").0,
+        &submit(&fixture, "credential remove c").0,
         "two-person approval",
     );
     let [url, hash, made] = [
@@ -135,115 +135,119 @@ fn try_every_route(choose_token: fn(&ClusterFixture, String) -> String) {
         ("server tools s", "hash"),
         ("grant show s", "created"),
     ]
-    .map(|(line, field)| office.json(line)[field].as_str().unwrap().to_owned());
+    .map(|(line, field)| fixture.json(line)[field].as_str().unwrap().to_owned());
     let all = WAIT
         .replace("URL", &url)
         .replace("HASH", &hash)
         .replace("DAY", made.get(..10).unwrap());
-    let (before, records) = (office.run("export", 0), office.records("admin").len());
-    let token = choose_token(&office, token);
+    let (before, records) = (fixture.run("export", 0), fixture.records("admin").len());
+    let token = choose_token(&fixture, token);
     for [method, path, body] in requests(&all) {
-        let answer = office.api(0, &token, &format!("{method} {path}"), body);
+        let answer = fixture.api(0, &token, &format!("{method} {path}"), body);
         assert_eq!(answer.status(), 202, "{method} {path}: {answer:?}");
         assert!(!answer.body.contains("tba_"), "{answer:?}");
     }
-    for request in office.json("approval list").as_array().unwrap() {
+    for request in fixture.json("approval list").as_array().unwrap() {
         let id = request["id"].as_str().unwrap();
         assert!(
-            !office
+            !fixture
                 .run(&format!("approval show {id}"), 0)
                 .contains("cannot describe")
         );
     }
-    assert_eq!(office.run("export", 0), before);
-    let later = office.records("admin").split_off(records);
+    assert_eq!(fixture.run("export", 0), before);
+    let later = fixture.records("admin").split_off(records);
     let actions = BTreeSet::from_iter(later.iter().map(|one| one["action"].as_str().unwrap()));
     assert_eq!(actions, ["change_ask"].into());
 }
 
 #[test]
 fn the_approver_sees_the_plan_and_the_token_works_only_after_approval() {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([tool("x", "")])]);
-    office.apply("open", &json!({}));
-    let ([root, bob, _], _) = make_strict(&office);
-    let file = office.file("c.yaml", &"grants: {bot: {server: s, policy: open}}");
-    let (said, id) = submit(&office, &format!("apply {file} --commit 4f2a9c1 {root}"));
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("x", "")])]);
+    fixture.apply("open", &json!({}));
+    let ([root, bob, _], _) = make_strict(&fixture);
+    let file = fixture.file("c.yaml", &"grants: {bot: {server: s, policy: open}}");
+    let (said, id) = submit(&fixture, &format!("apply {file} --commit 4f2a9c1 {root}"));
     let token = said.lines().next().unwrap().strip_prefix("bot ").unwrap();
-    let call = || http::call(&(office.nodes[0].address("data") + "/mcp/s/"), token).status();
+    let call = || http::call(&(fixture.nodes[0].address("data") + "/mcp/s/"), token).status();
     assert_eq!(call(), 401);
-    let shown = office.run(&format!("approval show {id} {bob}"), 0);
+    let shown = fixture.run(&format!("approval show {id} {bob}"), 0);
     assert_has(&shown, "+ grant bot  (widens access)");
     assert_has(&shown, "4f2a9c1");
-    office.run(&format!("approval approve {id} {root}"), 5);
-    office.run(&format!("approval approve {id}"), 5);
-    office.run(&format!("approval approve {id} {bob}"), 0);
+    fixture.run(&format!("approval approve {id} {root}"), 5);
+    fixture.run(&format!("approval approve {id}"), 5);
+    fixture.run(&format!("approval approve {id} {bob}"), 0);
     assert_eq!(call(), 200);
-    office.run(&format!("grant revoke bot {root}"), 0);
-    office.run(&format!("approval approve {id} {bob}"), 6);
+    fixture.run(&format!("grant revoke bot {root}"), 0);
+    fixture.run(&format!("approval approve {id} {bob}"), 6);
     assert_eq!(call(), 401);
 }
 
 #[test]
 fn a_request_made_with_admin_token_needs_two_approvers() {
-    let office = ClusterFixture::of(1, "");
-    let ([root, bob, _], _) = make_strict(&office);
-    let (_, id) = submit(&office, "role add eve --role approver");
+    let fixture = ClusterFixture::of(1, "");
+    let ([root, bob, _], _) = make_strict(&fixture);
+    let (_, id) = submit(&fixture, "role add eve --role approver");
     assert!(
-        !office
+        !fixture
             .run(&format!("approval show {id}"), 0)
             .contains("token hash")
     );
-    office.run(&format!("approval approve {id} {root}"), 0);
-    assert!(!office.run("role list", 0).contains("eve"));
-    office.run(&format!("approval approve {id} {bob}"), 0);
-    assert_has(&office.run("role list", 0), "eve");
+    fixture.run(&format!("approval approve {id} {root}"), 0);
+    assert!(!fixture.run("role list", 0).contains("eve"));
+    fixture.run(&format!("approval approve {id} {bob}"), 0);
+    assert_has(&fixture.run("role list", 0), "eve");
 }
 
 #[test]
 fn users_get_their_own_tokens_and_no_other() {
-    let office = ClusterFixture::of(1, "");
-    let ([root, bob, _], _) = make_strict(&office);
+    let fixture = ClusterFixture::of(1, "");
+    let ([root, bob, _], _) = make_strict(&fixture);
     assert_has(
-        &office.run(&format!("role rotate bob {root}"), 6),
+        &fixture.run(&format!("role rotate bob {root}"), 6),
         "another user's token is never shown",
     );
-    let own = office.json("role token");
+    let own = fixture.json("role token");
     let [token, hash] = ["token", "hash"].map(|field| own[field].as_str().unwrap());
     let add = format!("role add eve --role reader --token-hash {hash} {root}");
-    let (_, id) = submit(&office, &add);
-    assert_has(&office.run(&format!("approval show {id} {bob}"), 0), hash);
-    office.run(&format!("approval approve {id} {bob}"), 0);
-    let rotated: Value = office
+    let (_, id) = submit(&fixture, &add);
+    assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), hash);
+    fixture.run(&format!("approval approve {id} {bob}"), 0);
+    let rotated: Value = fixture
         .api(0, token, "POST me/token", "")
         .body
         .parse()
         .unwrap();
     let statuses = [token, rotated["token"].as_str().unwrap()];
     assert_eq!(
-        statuses.map(|one| office.api(0, one, "GET me", "").status()),
+        statuses.map(|one| fixture.api(0, one, "GET me", "").status()),
         [401, 200]
     );
 }
 
 #[test]
 fn the_recovery_key_is_shown_once_for_each_approval() {
-    let office = ClusterFixture::of(1, "");
-    office.run("credential set c --from env:VALUE", 0);
-    let ([root, bob, _], token) = make_strict(&office);
-    let (_, id) = submit(&office, &format!("seal recovery-key {root}"));
-    office.run(&format!("approval approve {id} {bob}"), 0);
-    let statuses = [(); 2].map(|()| office.api(0, &token, "POST seal/recovery-key", "").status());
+    let fixture = ClusterFixture::of(1, "");
+    fixture.run("credential set c --from env:VALUE", 0);
+    let ([root, bob, _], token) = make_strict(&fixture);
+    let (_, id) = submit(&fixture, &format!("seal recovery-key {root}"));
+    fixture.run(&format!("approval approve {id} {bob}"), 0);
+    let statuses = [(); 2].map(|()| {
+        fixture
+            .api(0, &token, "POST seal/recovery-key", "")
+            .status()
+    });
     assert_eq!(statuses, [200, 202]);
 }
 
 #[test]
 fn break_glass_needs_admin_token_and_is_recorded() {
-    let office = ClusterFixture::of(1, "");
-    let ([root, ..], _) = make_strict(&office);
-    office.run(&format!("two-person never --break-glass=outage {root}"), 5);
-    office.run("two-person never --break-glass=outage", 0);
-    let records = office.records("admin");
+    let fixture = ClusterFixture::of(1, "");
+    let ([root, ..], _) = make_strict(&fixture);
+    fixture.run(&format!("two-person never --break-glass=outage {root}"), 5);
+    fixture.run("two-person never --break-glass=outage", 0);
+    let records = fixture.records("admin");
     assert!(
         records
             .iter()
@@ -253,18 +257,18 @@ fn break_glass_needs_admin_token_and_is_recorded() {
 
 #[test]
 fn a_server_that_the_approver_would_see_only_in_part_is_refused() {
-    let office = ClusterFixture::of(1, "");
-    let ([root, ..], _) = make_strict(&office);
+    let fixture = ClusterFixture::of(1, "");
+    let ([root, ..], _) = make_strict(&fixture);
     let url = "http://127.0.0.1:9/elsewhere/mcp?token=9/elsewhere/mcp";
-    let said = office.run(&format!("server add s --url {url} {root}"), 2);
+    let said = fixture.run(&format!("server add s --url {url} {root}"), 2);
     assert_has(&said, "could not see this whole definition");
 }
 
 #[test]
 fn a_session_does_not_pass_to_the_next_user_with_its_tokens_hash() {
-    let office = ClusterFixture::of(1, "");
-    let (token, _) = office.user("ann", "administrator");
-    let base = office.nodes[0].address("admin");
+    let fixture = ClusterFixture::of(1, "");
+    let (token, _) = fixture.user("ann", "administrator");
+    let base = fixture.nodes[0].address("admin");
     let origin = format!("Origin: {base}\r\nContent-Type: application/json\r\n");
     let body = json!({ "token": token }).to_string();
     let begun = http::send("POST", &format!("{base}/api/v1/session"), &origin, &body);
@@ -274,12 +278,12 @@ fn a_session_does_not_pass_to_the_next_user_with_its_tokens_hash() {
     );
     let me = || http::send("GET", &format!("{base}/api/v1/me"), &cookie, "").status();
     assert_eq!(me(), 200);
-    office.run("role remove ann", 0);
+    fixture.run("role remove ann", 0);
     let hash = hex(&Token::parse_as(TokenClass::Admin, &token).unwrap().hash().0);
-    office.run(
+    fixture.run(
         &format!("role add bob --role approver --token-hash {hash}"),
         0,
     );
-    assert_has(&office.api(0, &token, "GET me", "").body, "bob");
+    assert_has(&fixture.api(0, &token, "GET me", "").body, "bob");
     assert_eq!(me(), 401);
 }

@@ -19,8 +19,8 @@ fn size() -> usize {
 }
 
 /// Writes a configuration whose names all begin with `prefix`.
-fn large_file(office: &ClusterFixture, prefix: &str) -> String {
-    let (url, mut all) = (&office.json("server show s")["url"], json!({}));
+fn large_file(fixture: &ClusterFixture, prefix: &str) -> String {
+    let (url, mut all) = (&fixture.json("server show s")["url"], json!({}));
     for number in 0..size() * 50 {
         let name = format!("{prefix}{}", number % size());
         all["servers"][&name] = json!({ "url": url });
@@ -28,14 +28,14 @@ fn large_file(office: &ClusterFixture, prefix: &str) -> String {
         all["grants"][format!("{prefix}{number}")] =
             json!({"server": name, "policy": name, "owner": format!("user{number}")});
     }
-    office.file("large.json", &all)
+    fixture.file("large.json", &all)
 }
 
 fn cluster() -> (ClusterFixture, Agent) {
-    let office = ClusterFixture::of(3, "");
-    office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({}));
-    (office, agent)
+    let fixture = ClusterFixture::of(3, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({}));
+    (fixture, agent)
 }
 
 /// The servers, policies and grants with this prefix.
@@ -48,10 +48,10 @@ fn counts(export: &Value, prefix: &str) -> [usize; 3] {
 
 #[test]
 fn chaos_a_large_apply_fails_no_call() {
-    let (office, agent) = cluster();
-    let (file, is_done) = (large_file(&office, "n"), AtomicBool::new(false));
+    let (fixture, agent) = cluster();
+    let (file, is_done) = (large_file(&fixture, "n"), AtomicBool::new(false));
     let (output, took, slowest) = thread::scope(|scope| {
-        let clients = Vec::from_iter(office.nodes.iter().cycle().take(CLIENTS).map(|node| {
+        let clients = Vec::from_iter(fixture.nodes.iter().cycle().take(CLIENTS).map(|node| {
             let (agent, is_done) = (agent.at(node), &is_done);
             scope.spawn(move || {
                 let mut times = Vec::new();
@@ -64,7 +64,7 @@ fn chaos_a_large_apply_fails_no_call() {
             })
         }));
         let began = Instant::now();
-        let output = office.nodes[0].run_with(&["apply", &file], "");
+        let output = fixture.nodes[0].run_with(&["apply", &file], "");
         let took = began.elapsed();
         is_done.store(true, Ordering::Relaxed);
         let times = Vec::from_iter(clients.into_iter().flat_map(|one| one.join().unwrap()));
@@ -76,7 +76,7 @@ fn chaos_a_large_apply_fails_no_call() {
     });
     assert!(output.status.success(), "{output:?}");
     assert_eq!(
-        counts(&office.json("export"), "n"),
+        counts(&fixture.json("export"), "n"),
         [size(), size(), 50 * size()]
     );
     println!("the apply took {took:?}; calls meanwhile, and the slowest: {slowest:?}");
@@ -84,32 +84,32 @@ fn chaos_a_large_apply_fails_no_call() {
 
 #[test]
 fn chaos_an_apply_is_whole_or_absent_when_the_leader_is_killed() {
-    let (mut office, _) = cluster();
+    let (mut fixture, _) = cluster();
     let (whole, mut wait) = ([size(), size(), 50 * size()], Duration::from_millis(300));
     for round in 0..4 + size() / 8 {
         let prefix = format!("r{round}-");
-        let file = large_file(&office, &prefix);
-        let leader = eventually(|| office.json("cluster status")["leader"].as_u64());
+        let file = large_file(&fixture, &prefix);
+        let leader = eventually(|| fixture.json("cluster status")["leader"].as_u64());
         let leader = usize::try_from(leader - 1).unwrap();
         let mut command = tollbook_kit::tollbook();
         command
             .args(["apply", &file, "--dir"])
-            .arg(&office.nodes[(leader + round % 2) % 3].dir);
+            .arg(&fixture.nodes[(leader + round % 2) % 3].dir);
         let apply = thread::spawn(move || command.output().unwrap());
         thread::sleep(wait);
-        office.nodes[leader].kill();
+        fixture.nodes[leader].kill();
         let is_confirmed = apply.join().unwrap().status.success();
-        office.nodes[leader].restart();
+        fixture.nodes[leader].restart();
         // This commits an entry, which settles the fate of every earlier one.
         let settle = ["grant", "extend", "s"];
         eventually(|| {
-            office.nodes[0]
+            fixture.nodes[0]
                 .run_with(&settle, "")
                 .status
                 .success()
                 .then_some(())
         });
-        let found = office
+        let found = fixture
             .nodes
             .iter()
             .map(|node| counts(&node.json(&["export"]), &prefix));

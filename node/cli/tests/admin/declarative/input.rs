@@ -53,21 +53,21 @@ const MISTAKES: [(&str, u32, &str); 17] = [
 
 #[test]
 fn each_mistake_is_refused_with_its_file_and_line_and_changes_nothing() {
-    let office = ClusterFixture::of(1, "");
-    let before = office.records("admin");
+    let fixture = ClusterFixture::of(1, "");
+    let before = fixture.records("admin");
     for (rest, line, part) in MISTAKES {
-        let file = office.file("c.yaml", &format!("{SERVER}{rest}\n"));
-        let said = office.run(&format!("apply {file}"), 2);
+        let file = fixture.file("c.yaml", &format!("{SERVER}{rest}\n"));
+        let said = fixture.run(&format!("apply {file}"), 2);
         assert_has(&said, &format!("{file}:{line}: "));
         assert_has(&said, part);
         assert!(!said.contains("canary"), "{said}");
     }
-    assert_eq!(office.records("admin"), before);
+    assert_eq!(fixture.records("admin"), before);
 }
 
 #[test]
 fn an_alias_bomb_and_a_file_over_the_limit_are_refused() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let mut bomb = "sso:\n  a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned();
     for level in 1..12 {
         let aliases = vec![format!("*a{}", level - 1); 9].join(", ");
@@ -75,8 +75,8 @@ fn an_alias_bomb_and_a_file_over_the_limit_are_refused() {
     }
     let large = "# ".to_owned() + &"x".repeat(16 << 20);
     for (text, part) in [(bomb, "fewer aliases"), (large, "16 MiB")] {
-        let file = office.file("c.yaml", &text);
-        let said = office.run(&format!("apply {file}"), 2);
+        let file = fixture.file("c.yaml", &text);
+        let said = fixture.run(&format!("apply {file}"), 2);
         assert_has(&said, &format!("{file}:"));
         assert_has(&said, part);
     }
@@ -84,8 +84,8 @@ fn an_alias_bomb_and_a_file_over_the_limit_are_refused() {
 
 #[test]
 fn files_from_windows_mean_the_same() {
-    let office = ClusterFixture::of(1, "");
-    let folder = office.home.path().join("config");
+    let fixture = ClusterFixture::of(1, "");
+    let folder = fixture.home.path().join("config");
     fs::create_dir_all(folder.join("policies")).unwrap();
     let main = format!("{SERVER}policies:\n  p:\n    file: policies\\p.json\n");
     let files = [
@@ -100,20 +100,20 @@ fn files_from_windows_mean_the_same() {
     };
     let folder = folder.to_str().unwrap();
     save(String::into_bytes);
-    stdout(&office, &["apply", folder]);
+    stdout(&fixture, &["apply", folder]);
     save(|text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes());
-    stdout(&office, &["plan", folder, "--prune"]);
+    stdout(&fixture, &["plan", folder, "--prune"]);
     save(|text| {
         let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
         text.encode_utf16().flat_map(u16::to_le_bytes).collect()
     });
-    stdout(&office, &["plan", folder, "--prune"]);
+    stdout(&fixture, &["plan", folder, "--prune"]);
 }
 
 #[test]
 fn the_limit_on_expanded_values_holds_for_all_files_together() {
-    let office = ClusterFixture::of(1, "");
-    let folder = office.home.path().join("config");
+    let fixture = ClusterFixture::of(1, "");
+    let folder = fixture.home.path().join("config");
     fs::create_dir(&folder).unwrap();
     for (anchor, aliases) in [
         (format!("[{}]", "x,".repeat(1000)), 600),
@@ -123,13 +123,13 @@ fn the_limit_on_expanded_values_holds_for_all_files_together() {
         for name in ["a.yaml", "b.yaml", "c.yaml"] {
             fs::write(folder.join(name), &text).unwrap();
         }
-        let said = office.run(&format!("plan {}", folder.display()), 2);
+        let said = fixture.run(&format!("plan {}", folder.display()), 2);
         assert_has(&said, "b.yaml:");
         assert_eq!(said.matches("64 MiB together").count(), 1, "{said}");
     }
-    let documents = |count| office.file("d.yaml", &"--- {}\n".repeat(count));
-    office.run(&format!("plan {}", documents(2000)), 0);
-    let said = office.run(&format!("plan {}", documents(50_001)), 2);
+    let documents = |count| fixture.file("d.yaml", &"--- {}\n".repeat(count));
+    fixture.run(&format!("plan {}", documents(2000)), 0);
+    let said = fixture.run(&format!("plan {}", documents(50_001)), 2);
     assert_has(&said, "50000 documents");
 }
 
@@ -141,7 +141,7 @@ fn denying(op: &str, value: &str) -> String {
 
 #[test]
 fn a_value_that_means_something_else_gets_a_warning() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let grant = |field| format!("grants:\n  g:\n    server: s\n    {field}");
     for (rest, part) in [
         (denying("in", "[main, 2]"), "`2` is read as the number 2,"),
@@ -181,14 +181,14 @@ fn a_value_that_means_something_else_gets_a_warning() {
             "URL has a variable",
         ),
     ] {
-        let file = office.file("c.yaml", &format!("{SERVER}{rest}\n"));
-        assert_has(&office.run(&format!("plan {file}"), 3), part);
+        let file = fixture.file("c.yaml", &format!("{SERVER}{rest}\n"));
+        assert_has(&fixture.run(&format!("plan {file}"), 3), part);
     }
 }
 
 #[test]
 fn anchors_empty_sections_and_ordinary_numbers_get_no_warning() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let anchors = "x-bot: &bot {server: s}\ngrants:\n  g: {<<: *bot, owner: 12e999}";
     for (rest, part) in [
         (anchors.to_owned(), "+ grant g"),
@@ -200,8 +200,8 @@ fn anchors_empty_sections_and_ordinary_numbers_get_no_warning() {
         (denying("in", "[1, 2.5, -3]"), "+ policy p"),
         (denying("in", "[all, 0, '0', '1.10']"), "+ policy p"),
     ] {
-        let file = office.file("c.yaml", &format!("{SERVER}{rest}\n"));
-        let said = office.run(&format!("plan {file}"), 3);
+        let file = fixture.file("c.yaml", &format!("{SERVER}{rest}\n"));
+        let said = fixture.run(&format!("plan {file}"), 3);
         assert_has(&said, part);
         assert!(!said.contains("c.yaml:"), "{said}");
     }

@@ -45,13 +45,13 @@ fn export_to(
     collector: Collector,
     balance: impl Fn(&Message) -> &'static str + Send + Sync + 'static,
 ) -> (ClusterFixture, Arc<Mutex<Collector>>) {
-    let (office, collector) = (ClusterFixture::of(1, ""), Arc::new(Mutex::new(collector)));
+    let (fixture, collector) = (ClusterFixture::of(1, ""), Arc::new(Mutex::new(collector)));
     let own = Arc::clone(&collector);
     let url = mock::serve(move |it| mock::response(200, balance(it), &own.lock().respond(it)));
-    store(&office, "hec", "token");
+    store(&fixture, "hec", "token");
     let flags = "--type splunk --format raw --credential hec";
-    office.run(&format!("destination add splunk {flags} --url {url}"), 0);
-    (office, collector)
+    fixture.run(&format!("destination add splunk {flags} --url {url}"), 0);
+    (fixture, collector)
 }
 
 #[test]
@@ -60,11 +60,11 @@ fn another_splunk_collector_does_not_confirm_a_lost_batch() {
         loses_events: true,
         ..Collector::default()
     };
-    let (office, collector) = export_to(lossy, |_| "");
+    let (fixture, collector) = export_to(lossy, |_| "");
     eventually(|| collector.lock().received.first().copied());
     *collector.lock() = Collector::default();
-    store(&office, "later", "value");
-    wait_until_exported(&office);
+    store(&fixture, "later", "value");
+    wait_until_exported(&fixture);
     let received = BTreeSet::from_iter(collector.lock().received.clone());
     assert_eq!(received, (0..=*received.last().unwrap()).collect());
 }
@@ -72,14 +72,14 @@ fn another_splunk_collector_does_not_confirm_a_lost_batch() {
 #[test]
 fn a_batch_that_splunk_accepts_with_a_warning_is_sent_once() {
     for code in [24, 25] {
-        let (office, collector) = export_to(
+        let (fixture, collector) = export_to(
             Collector {
                 code,
                 ..Collector::default()
             },
             |_| "",
         );
-        wait_until_exported(&office);
+        wait_until_exported(&fixture);
         let received = collector.lock().received.clone();
         assert_eq!(received, Vec::from_iter(0..=*received.last().unwrap()));
     }
@@ -89,7 +89,7 @@ fn a_batch_that_splunk_accepts_with_a_warning_is_sent_once() {
 fn a_load_balancers_cookies_are_returned_replaced_and_deleted() {
     let cookies = Arc::<Mutex<Vec<String>>>::default();
     let own = Arc::clone(&cookies);
-    let (office, _) = export_to(Collector::default(), move |request| {
+    let (fixture, _) = export_to(Collector::default(), move |request| {
         own.lock().push(request.header("cookie").to_owned());
         if request.header("cookie").is_empty() {
             "Set-Cookie: a=1==; Path=/\r\nSet-Cookie: b=2\r\nSet-Cookie: c=3; Max-Age=60\r\n"
@@ -98,9 +98,9 @@ fn a_load_balancers_cookies_are_returned_replaced_and_deleted() {
              Set-Cookie: c=; Expires=Thu, 01-Jan-1970 00:00:01 GMT\r\n"
         }
     });
-    wait_until_exported(&office);
-    store(&office, "later", "value");
-    wait_until_exported(&office);
+    wait_until_exported(&fixture);
+    store(&fixture, "later", "value");
+    wait_until_exported(&fixture);
     assert_eq!(cookies.lock()[..3], ["", "a=1==; b=2; c=3", "a=4"]);
 }
 
@@ -109,9 +109,9 @@ fn spans_that_a_collector_rejects_count_as_dropped() {
     let response = Arc::<Mutex<Value>>::default();
     let own = Arc::clone(&response);
     let url = mock::serve(move |_| mock::response(200, "", &own.lock().to_string()));
-    let office = ClusterFixture::of(1, &format!("[traces]\nendpoint = \"{url}\"\n"));
-    office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({}));
+    let fixture = ClusterFixture::of(1, &format!("[traces]\nendpoint = \"{url}\"\n"));
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({}));
     for (partial, sent, dropped) in [
         (json!({}), 1, 0),
         (json!({"rejectedSpans": "2", "errorMessage": "quota"}), 1, 1),
@@ -122,35 +122,35 @@ fn spans_that_a_collector_rejects_count_as_dropped() {
         agent.call("a", &json!({}));
         for (result, calls) in [("sent", sent), ("dropped", dropped)] {
             let line = format!("tollbook_traced_calls_total{{result=\"{result}\"}} {calls}\n");
-            eventually(|| office.metrics().find(&line));
+            eventually(|| fixture.metrics().find(&line));
         }
     }
-    assert_has(&office.nodes[0].log(), "reason=\"quota\"");
+    assert_has(&fixture.nodes[0].log(), "reason=\"quota\"");
 }
 
 #[test]
 fn a_webhook_that_is_gone_is_paused_until_its_credential_is_stored_again() {
-    let (office, hook) = (ClusterFixture::of(1, ""), Receiver::new(410, 28_000));
-    store(&office, "url", &hook.url);
-    office.run("destination add chat --type slack --credential url", 0);
-    office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({"a": always_asks()}));
+    let (fixture, hook) = (ClusterFixture::of(1, ""), Receiver::new(410, 28_000));
+    store(&fixture, "url", &hook.url);
+    fixture.run("destination add chat --type slack --credential url", 0);
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({"a": always_asks()}));
     agent.call("a", &json!({}));
-    eventually(|| office.run("destination list", 0).find("are paused"));
+    eventually(|| fixture.run("destination list", 0).find("are paused"));
     *hook.status.lock() = 200;
     let failing = r#"tollbook_destination_failing{destination="chat",type="slack"} 1"#;
-    assert_has(&office.metrics(), failing);
+    assert_has(&fixture.metrics(), failing);
     let next = Receiver::new(200, 28_000);
-    store(&office, "url", &next.url);
+    store(&fixture, "url", &next.url);
     next.find(|message| message["text"] == "Tollbook: A request needs approval");
     assert!(hook.lines().is_empty());
 }
 
 #[test]
 fn every_histogram_has_a_bucket_for_infinity() {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([])]);
-    let page = office.metrics();
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([])]);
+    let page = fixture.metrics();
     assert_has(&page, r#"tollbook_log_sync_seconds_bucket{le="+Inf"}"#);
     let count = |part: &str| page.matches(part).count();
     assert_eq!(count(r#"le="+Inf""#), count(" histogram\n"));
@@ -158,8 +158,8 @@ fn every_histogram_has_a_bucket_for_infinity() {
 
 #[test]
 fn counters_have_help_texts_in_both_formats() {
-    let office = ClusterFixture::of(1, "");
-    let (url, token) = (office.nodes[0].address("admin"), office.token());
+    let fixture = ClusterFixture::of(1, "");
+    let (url, token) = (fixture.nodes[0].address("admin"), fixture.token());
     for (accept, suffix) in [
         ("*/*", ""),
         ("application/openmetrics-text,text/plain;q=0.5", ""),
@@ -177,10 +177,10 @@ fn counters_have_help_texts_in_both_formats() {
 
 #[test]
 fn removing_a_credential_names_its_users() {
-    let (office, _) = export_to(Collector::default(), |_| "");
-    office.server("s --header X-Key:stored:hec", &[json!([])]);
-    store(&office, "idle", "value");
-    assert_eq!(office.run("credential remove idle", 0), "removed idle\n");
+    let (fixture, _) = export_to(Collector::default(), |_| "");
+    fixture.server("s --header X-Key:stored:hec", &[json!([])]);
+    store(&fixture, "idle", "value");
+    assert_eq!(fixture.run("credential remove idle", 0), "removed idle\n");
     let warning = "`hec` is in use by server `s`, destination `splunk`, which will fail";
-    assert_has(&office.run("credential remove hec", 0), warning);
+    assert_has(&fixture.run("credential remove hec", 0), warning);
 }

@@ -9,36 +9,36 @@ use crate::secrets::hits;
 
 #[test]
 fn only_another_approver_decides_and_the_call_passes_once() {
-    let office = ClusterFixture::of(1, "");
-    let server = office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({"a": always_asks()}));
+    let fixture = ClusterFixture::of(1, "");
+    let server = fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({"a": always_asks()}));
     let [ann, bob, eve] = [
         ("Ann", "administrator"),
         ("bob", "approver"),
         ("eve", "reader"),
     ]
-    .map(|(name, role)| office.user(name, role).1);
+    .map(|(name, role)| fixture.user(name, role).1);
     let call = || agent.call("a", &json!({"to": "x\u{202e}y"}));
     let id = request_in(&call());
     assert_eq!(request_in(&call()), id);
-    assert_has(&office.metrics(), "tollbook_approvals_waiting 1");
-    assert_has(&office.run(&format!("approval list {eve}"), 0), "waiting");
+    assert_has(&fixture.metrics(), "tollbook_approvals_waiting 1");
+    assert_has(&fixture.run(&format!("approval list {eve}"), 0), "waiting");
     assert_has(
-        &office.run(&format!("approval show {id} {bob}"), 0),
+        &fixture.run(&format!("approval show {id} {bob}"), 0),
         r#"{"to":"x<U+202E>y"}"#,
     );
-    let give = |who: &str, code| office.run(&format!("approval give {id} {who}"), code);
+    let give = |who: &str, code| fixture.run(&format!("approval give {id} {who}"), code);
     assert_has(&give("", 5), "only a user with the role");
     assert_has(&give(&ann, 5), "your own");
     assert_has(&give(&eve, 5), "needs the role `approver`");
     give(&bob, 0);
     assert_has(&give(&bob, 5), "already");
-    assert_eq!(office.last("approval")["person"], "bob");
-    assert!(office.json(&format!("approval show {id}"))["arguments"].is_null());
+    assert_eq!(fixture.last("approval")["person"], "bob");
+    assert!(fixture.json(&format!("approval show {id}"))["arguments"].is_null());
     assert_has(&call(), "ran");
-    assert_eq!(office.last("intent")["request"], id);
+    assert_eq!(fixture.last("intent")["request"], id);
     assert_has(&give(&bob, 6), "no such approval request");
-    office.run(
+    fixture.run(
         &format!(
             "approval refuse {} --reason Twice. {bob}",
             request_in(&call())
@@ -61,39 +61,39 @@ fn only_another_approver_decides_and_the_call_passes_once() {
 
 #[test]
 fn pending_arguments_are_encrypted_and_survive_a_crash_and_rotation_but_not_erasure() {
-    let mut office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([tool("a", "")])]);
+    let mut fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
     let (agent, value) = (
-        office.agent("s", &json!({"a": always_asks()})),
+        fixture.agent("s", &json!({"a": always_asks()})),
         "c4nary/Zk20+qpW81",
     );
     let show = format!(
         "approval show {}",
         request_in(&agent.call("a", &json!({"to": value})))
     );
-    office.nodes[0].write_all();
-    office.nodes[0].kill();
-    assert!(hits(office.home.path(), &[value.to_owned()]).is_empty());
-    office.nodes[0].restart();
+    fixture.nodes[0].write_all();
+    fixture.nodes[0].kill();
+    assert!(hits(fixture.home.path(), &[value.to_owned()]).is_empty());
+    fixture.nodes[0].restart();
     // The second rotation succeeds only once the original key has been retired.
     for _ in 0..2 {
         eventually(|| {
-            office.nodes[0]
+            fixture.nodes[0]
                 .run_with(&["seal", "rotate"], "")
                 .status
                 .success()
                 .then_some(())
         });
     }
-    assert_has(&office.run(&show, 0), value);
-    let day: String = office.json(&show)["asked"]
+    assert_has(&fixture.run(&show, 0), value);
+    let day: String = fixture.json(&show)["asked"]
         .as_str()
         .unwrap()
         .chars()
         .take(10)
         .collect();
-    office.run(&format!("audit erase --grant s --day {day}"), 0);
-    let erased = office.json(&show);
+    fixture.run(&format!("audit erase --grant s --day {day}"), 0);
+    let erased = fixture.json(&show);
     assert_eq!(
         (erased["status"].as_str(), erased["arguments"].as_str()),
         (Some("void"), None)
@@ -102,29 +102,29 @@ fn pending_arguments_are_encrypted_and_survive_a_crash_and_rotation_but_not_eras
 
 #[test]
 fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
-    let mut office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
-    let agent = office.agent(
+    let mut fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", ""), tool("b", "")])]);
+    let agent = fixture.agent(
         "s",
         &json!({"a": always_asks(), "b": {"labels": ["public"]}}),
     );
     agent.call("b", &json!({}));
     let id = request_in(&agent.call("a", &json!({})));
-    let give = format!("approval give {id} {}", office.user("bob", "approver").1);
-    office.run(&give, 0);
-    let tools = office.json("server tools s");
-    office.run("policy second-person always --break-glass test", 0);
+    let give = format!("approval give {id} {}", fixture.user("bob", "approver").1);
+    fixture.run(&give, 0);
+    let tools = fixture.json("server tools s");
+    fixture.run("policy second-person always --break-glass test", 0);
     eventually(|| {
-        office.nodes[0]
+        fixture.nodes[0]
             .dir
             .join("log/checkpoint")
             .exists()
             .then_some(())
     });
-    office.nodes[0].write_all();
+    fixture.nodes[0].write_all();
     let (backup, dir) = (
-        office.nodes[0].dir.with_extension("backup"),
-        office.home.path().join("new"),
+        fixture.nodes[0].dir.with_extension("backup"),
+        fixture.home.path().join("new"),
     );
     let restore = [
         "backup",
@@ -134,38 +134,38 @@ fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
         "--dir",
         dir.to_str().unwrap(),
     ];
-    office.nodes[0] = Node::builder().captured().create(dir.clone(), &restore);
-    assert_has(&office.run(&give, 6), "no such approval request");
+    fixture.nodes[0] = Node::builder().captured().create(dir.clone(), &restore);
+    assert_has(&fixture.run(&give, 6), "no such approval request");
     assert_ne!(
-        request_in(&agent.at(&office.nodes[0]).call("a", &json!({}))),
+        request_in(&agent.at(&fixture.nodes[0]).call("a", &json!({}))),
         id
     );
-    assert_eq!(office.json("server tools s"), tools);
-    assert_eq!(office.json("policy second-person")["setting"], "always");
-    assert_eq!(office.json("owner show ann")["seen"], json!({"public": 4}));
+    assert_eq!(fixture.json("server tools s"), tools);
+    assert_eq!(fixture.json("policy second-person")["setting"], "always");
+    assert_eq!(fixture.json("owner show ann")["seen"], json!({"public": 4}));
 }
 
 #[test]
 fn an_approver_sees_normalized_arguments() {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({"a": always_asks()}));
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({"a": always_asks()}));
     let pad = " ".repeat(5000);
     let arguments = format!(r#"{{"to":"\u0065ve",{pad}"amount":0.5e6,"note":"a{pad}\n\u3000b"}}"#);
     let params = format!(r#"{{"name":"a","arguments":{arguments}}}"#);
     let call = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
     let id = request_in(&agent.send("POST", &call));
     assert_has(
-        &office.run(&format!("approval show {id}"), 0),
+        &fixture.run(&format!("approval show {id}"), 0),
         r#"{"amount":500000,"note":"a<5002 blank characters>b","to":"eve"}"#,
     );
 }
 
 #[test]
 fn every_denial_says_what_to_do_and_names_its_call() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let names = ["ask", "once", "read", "post", "small", "pay"];
-    office.server("s", &[json!(names.map(|name| tool(name, "")))]);
+    fixture.server("s", &[json!(names.map(|name| tool(name, "")))]);
     let when =
         |path| json!({"deny_if": [{"conditions": [{"path": path, "op": "gt", "value": 0}]}]});
     let limit = json!({"counter": "c", "window": "month", "scope": "grant", "max": 1});
@@ -174,7 +174,10 @@ fn every_denial_says_what_to_do_and_names_its_call() {
     let tools = json!({"ask": always_asks(), "pay": {"limits": [amounts]},
         "once": {"limits": [limit]},
         "read": {"labels": ["public"]}, "post": when("seen.public"), "small": when("args.n")});
-    let (agent, bob) = (office.agent("s", &tools), office.user("bob", "approver").1);
+    let (agent, bob) = (
+        fixture.agent("s", &tools),
+        fixture.user("bob", "approver").1,
+    );
     agent.call("once", &json!({}));
     agent.call("read", &json!({}));
     for (name, arguments, advice) in [
@@ -187,18 +190,18 @@ fn every_denial_says_what_to_do_and_names_its_call() {
     ] {
         let told = message_in(&agent.call(name, &arguments))["result"]["content"][1].to_string();
         assert_has(&told, advice);
-        assert_has(&told, office.last("intent")["call"].as_str().unwrap());
+        assert_has(&told, fixture.last("intent")["call"].as_str().unwrap());
     }
     let ask = |note: &str| agent.call("ask", &json!({"note": note}));
     let first = request_in(&ask("one wording"));
-    office.run(&format!("approval give {first} {bob}"), 0);
+    fixture.run(&format!("approval give {first} {bob}"), 0);
     let reworded = ask("another");
     assert_has(
         &reworded,
         &format!("earlier request {first} for this tool is approved"),
     );
     let refuse = format!("approval refuse {} {bob}", request_in(&reworded));
-    office.run(
+    fixture.run(
         &format!("{refuse} --reason Internal. --message Open-a-ticket."),
         0,
     );
@@ -208,24 +211,28 @@ fn every_denial_says_what_to_do_and_names_its_call() {
 
 #[test]
 fn an_approval_is_bound_to_passed_headers_and_outlasts_a_forgotten_session() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let flags = "s --pass-header X-Env --pass-header X-Api-Key --pass-header X-Request-Id";
-    let server = office.server(flags, &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({"a": always_asks()})).in_session();
+    let server = fixture.server(flags, &[json!([tool("a", "")])]);
+    let agent = fixture
+        .agent("s", &json!({"a": always_asks()}))
+        .in_session();
     let call = |env: &str, attempt: u8| {
         let headers = format!("X-Env: {env}\r\nX-Api-Key: mine\r\nX-Request-Id: {attempt}");
         agent.with(&headers).call("a", &json!({}))
     };
     let (id, bob) = (
         request_in(&call("test", 1)),
-        office.user("bob", "approver").1,
+        fixture.user("bob", "approver").1,
     );
-    let shown = office.run(&format!("approval show {id}"), 0).to_lowercase();
+    let shown = fixture
+        .run(&format!("approval show {id}"), 0)
+        .to_lowercase();
     assert_has(
         &shown,
         r#"{"header x-api-key":"***","header x-env":"test"}"#,
     );
-    office.run(&format!("approval give {id} {bob}"), 0);
+    fixture.run(&format!("approval give {id} {bob}"), 0);
     assert_ne!(request_in(&call("live", 2)), id);
     let ran = std::mem::replace(
         &mut server.lock().answer,

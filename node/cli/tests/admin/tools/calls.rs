@@ -15,28 +15,28 @@ use crate::console::openapi::assert_fits;
 const IBAN: &str = "DE02-canary";
 
 /// Tools that need approval, are denied, and are allowed.
-fn bank(office: &ClusterFixture) -> Agent {
-    office.run("audit capture all", 0);
+fn bank(fixture: &ClusterFixture) -> Agent {
+    fixture.run("audit capture all", 0);
     let tools = ["pay", "close", "look"].map(|name| tool(name, ""));
-    office.server("bank", &[json!(tools)]);
+    fixture.server("bank", &[json!(tools)]);
     let rules = json!({"pay": always_asks(), "close": {"deny": "Ask the branch."}});
-    office.agent("bank", &rules)
+    fixture.agent("bank", &rules)
 }
 
-fn newest_call(office: &ClusterFixture) -> String {
-    office.last("intent")["call"].as_str().unwrap().to_owned()
+fn newest_call(fixture: &ClusterFixture) -> String {
+    fixture.last("intent")["call"].as_str().unwrap().to_owned()
 }
 
-fn readings(office: &ClusterFixture) -> Vec<Value> {
-    let mut all = office.records("access");
+fn readings(fixture: &ClusterFixture) -> Vec<Value> {
+    let mut all = fixture.records("access");
     all.retain(|record| record["action"] == "read_payloads");
     all
 }
 
 /// Runs a command in the fixture's temporary directory, without pointing it at a node.
 #[track_caller]
-fn offline(office: &ClusterFixture, line: &str, code: i32) -> String {
-    let (mut command, home) = (tollbook(), office.home.path());
+fn offline(fixture: &ClusterFixture, line: &str, code: i32) -> String {
+    let (mut command, home) = (tollbook(), fixture.home.path());
     command.current_dir(home).args(line.split(' '));
     let output = command.env("XDG_CACHE_HOME", home).output().unwrap();
     assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
@@ -45,69 +45,69 @@ fn offline(office: &ClusterFixture, line: &str, code: i32) -> String {
 
 #[test]
 fn only_an_auditor_sees_the_arguments_of_an_approved_call_and_that_is_recorded() {
-    let office = ClusterFixture::of(1, "");
-    let agent = bank(&office);
-    let [bob, ida] = [("bob", "approver"), ("ida", "auditor")].map(|(n, r)| office.user(n, r).1);
+    let fixture = ClusterFixture::of(1, "");
+    let agent = bank(&fixture);
+    let [bob, ida] = [("bob", "approver"), ("ida", "auditor")].map(|(n, r)| fixture.user(n, r).1);
     let pay = || agent.call("pay", &json!({"amount": 12000, "iban": IBAN}));
-    let (request, first) = (request_in(&pay()), newest_call(&office));
-    let denied = office.run(&format!("approval approve {request} {ida}"), 5);
+    let (request, first) = (request_in(&pay()), newest_call(&fixture));
+    let denied = fixture.run(&format!("approval approve {request} {ida}"), 5);
     assert_has(&denied, "needs the role `approver`");
-    office.run(&format!("approval approve {request} {bob}"), 0);
+    fixture.run(&format!("approval approve {request} {bob}"), 0);
     assert_has(&pay(), "ran");
-    let call = newest_call(&office);
+    let call = newest_call(&fixture);
 
     for who in ["", &bob] {
-        let shown = office.run(&format!("audit show {call} {who}"), 0);
+        let shown = fixture.run(&format!("audit show {call} {who}"), 0);
         assert_has(&shown, "approved by bob");
         assert_has(&shown, "needs the role `auditor`");
         assert!(!shown.contains(IBAN), "{shown}");
         for flags in ["--arguments", "--results", "--arg amount=12000"] {
-            let refused = office.run(&format!("audit calls {flags} {who}"), 5);
+            let refused = fixture.run(&format!("audit calls {flags} {who}"), 5);
             assert_has(&refused, "needs the role `auditor`");
         }
     }
-    assert_eq!(readings(&office), [] as [Value; 0]);
+    assert_eq!(readings(&fixture), [] as [Value; 0]);
 
-    let shown = office.run(&format!("audit show {} {ida}", call.get(..33).unwrap()), 0);
+    let shown = fixture.run(&format!("audit show {} {ida}", call.get(..33).unwrap()), 0);
     let arguments = format!(r#"arguments   {{"amount":12000,"iban":"{IBAN}"}}"#);
     for part in ["user        ann", "server      bank", "outcome     ok"] {
         assert_has(&shown, part);
     }
     assert_has(&shown, &arguments);
     assert_has(&shown, r#""text":"ran""#);
-    let reading = readings(&office).pop().unwrap();
+    let reading = readings(&fixture).pop().unwrap();
     assert_eq!(reading["actor"], "ida");
     assert_has(reading["query"].as_str().unwrap(), &call);
-    let attempt = office.run(&format!("audit show {first} {ida}"), 0);
+    let attempt = fixture.run(&format!("audit show {first} {ida}"), 0);
     assert_has(&attempt, &arguments);
     assert_has(&attempt, &format!("then made as {call}"));
 
-    let found = office.json(&format!("audit calls --arg iban={IBAN} --outcome ok {ida}"));
+    let found = fixture.json(&format!("audit calls --arg iban={IBAN} --outcome ok {ida}"));
     assert_eq!((&found[0]["call"], &found[1]), (&json!(call), &Value::Null));
-    let recorded = json!(office.records("access")).to_string();
+    let recorded = json!(fixture.records("access")).to_string();
     assert!(recorded.contains("arg=iban") && !recorded.contains(IBAN));
 
     let day = found[0]["time"].as_str().unwrap().get(..10).unwrap();
-    office.run(&format!("audit erase --grant bank --day {day} {ida}"), 5);
-    office.run(&format!("audit erase --grant bank --day {day}"), 0);
-    let erased = office.run(&format!("audit show {call} {ida}"), 0);
+    fixture.run(&format!("audit erase --grant bank --day {day} {ida}"), 5);
+    fixture.run(&format!("audit erase --grant bank --day {day}"), 0);
+    let erased = fixture.run(&format!("audit show {call} {ida}"), 0);
     assert_has(&erased, "arguments   (erased");
-    let blind = office.run(&format!("audit calls --arg iban={IBAN} {ida}"), 0);
+    let blind = fixture.run(&format!("audit calls --arg iban={IBAN} {ida}"), 0);
     assert_has(&blind, "could not be compared with 2 calls");
 }
 
 #[test]
 fn calls_are_listed_as_text_in_each_format_and_mistakes_are_named() {
-    let office = ClusterFixture::of(1, "");
-    let (agent, (_, ida)) = (bank(&office), office.user("ida", "auditor"));
+    let fixture = ClusterFixture::of(1, "");
+    let (agent, (_, ida)) = (bank(&fixture), fixture.user("ida", "auditor"));
     agent.call("look", &json!({"note": "\u{1b}[2J\u{202e}"}));
     agent.call("=1+1", &json!({}));
     agent.call("close", &json!({}));
-    let denied = office.run(&format!("audit show {}", newest_call(&office)), 0);
+    let denied = fixture.run(&format!("audit show {}", newest_call(&fixture)), 0);
     assert_has(&denied, "rule        /tools/close/deny");
     assert_has(&denied, "message     Ask the branch.");
 
-    let table = office.run(&format!("audit calls --user ANN --arguments {ida}"), 0);
+    let table = fixture.run(&format!("audit calls --user ANN --arguments {ida}"), 0);
     let words = |line: &str| Vec::from_iter(line.split_whitespace().skip(2)).join(" ");
     let rows: Vec<String> = table.lines().map(words).collect();
     let expected = [
@@ -118,34 +118,34 @@ fn calls_are_listed_as_text_in_each_format_and_mistakes_are_named() {
         (rows.len(), &rows[..2]),
         (4, &expected.map(String::from)[..])
     );
-    let csv = office.run("audit calls --format csv", 0);
+    let csv = fixture.run("audit calls --format csv", 0);
     assert!(
         csv.starts_with("time,call,") && csv.contains(r#","'=1+1","#),
         "{csv}"
     );
-    let lines = office.run("audit calls --rule /tools/close/deny --output jsonl", 0);
+    let lines = fixture.run("audit calls --rule /tools/close/deny --output jsonl", 0);
     assert_eq!(
         serde_json::from_str::<Value>(&lines).unwrap()["tool"],
         "close"
     );
 
-    let empty = office.run("audit calls --user an --server bank", 0);
+    let empty = fixture.run("audit calls --user an --server bank", 0);
     assert_has(&empty, "no call has the user `an`; did you mean `ann`?");
     assert!(!empty.contains("`bank`"), "{empty}");
-    assert_has(&office.run("audit show ffffffff", 6), "no call has the ID");
-    assert_has(&office.run("audit show 12", 2), "not a call ID");
-    office.run("audit calls --arg amount", 2);
+    assert_has(&fixture.run("audit show ffffffff", 6), "no call has the ID");
+    assert_has(&fixture.run("audit show 12", 2), "not a call ID");
+    fixture.run("audit calls --arg amount", 2);
 }
 
 #[test]
 fn every_node_gives_an_auditor_payloads_that_open_their_commitments() {
-    let office = ClusterFixture::of(3, "");
-    let (agent, (token, _)) = (bank(&office), office.user("ida", "auditor"));
+    let fixture = ClusterFixture::of(3, "");
+    let (agent, (token, _)) = (bank(&fixture), fixture.user("ida", "auditor"));
     agent.call("look", &json!({"iban": IBAN}));
-    let commitments = office.last("intent")["commitments"].to_string();
+    let commitments = fixture.last("intent")["commitments"].to_string();
     for node in 0..3 {
         let ask = |route: &str, body: &str| {
-            let url = office.nodes[node].address("admin") + "/api/v1/audit/" + route;
+            let url = fixture.nodes[node].address("admin") + "/api/v1/audit/" + route;
             let headers =
                 format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
             let whole = io::read_to_string(http::begin("POST", &url, &headers, body)).unwrap();
@@ -173,30 +173,33 @@ fn every_node_gives_an_auditor_payloads_that_open_their_commitments() {
 
 #[test]
 fn a_backup_is_searched_without_a_node_and_its_payloads_need_a_key() {
-    let office = ClusterFixture::of(1, "");
-    bank(&office).call("look", &json!({"iban": IBAN}));
-    let (call, home) = (newest_call(&office), office.home.path());
-    office.run(&format!("backup create {}/backup", home.display()), 0);
+    let fixture = ClusterFixture::of(1, "");
+    bank(&fixture).call("look", &json!({"iban": IBAN}));
+    let (call, home) = (newest_call(&fixture), fixture.home.path());
+    fixture.run(&format!("backup create {}/backup", home.display()), 0);
     for place in ["backup", "backup/log", "--dir backup"] {
-        assert_has(&offline(&office, &format!("audit calls {place}"), 0), &call);
+        assert_has(
+            &offline(&fixture, &format!("audit calls {place}"), 0),
+            &call,
+        );
     }
     let show = format!("audit show {call} backup");
-    let locked = offline(&office, &show, 0);
+    let locked = offline(&fixture, &show, 0);
     assert!(
         locked.contains("--seal-key") && !locked.contains(IBAN),
         "{locked}"
     );
-    offline(&office, "audit calls backup --arguments", 2);
-    offline(&office, "audit calls nowhere", 2);
-    offline(&office, "init --dir other", 0);
+    offline(&fixture, "audit calls backup --arguments", 2);
+    offline(&fixture, "audit calls nowhere", 2);
+    offline(&fixture, "init --dir other", 0);
     offline(
-        &office,
+        &fixture,
         &format!("{show} --seal-key other/keys/seal.key"),
         5,
     );
 
     let with_key = format!("{show} --seal-key n0/keys/seal.key");
-    assert_has(&offline(&office, &with_key, 0), IBAN);
+    assert_has(&offline(&fixture, &with_key, 0), IBAN);
     let files = fs::read_dir(home.join("backup/log/payloads")).unwrap();
     let mut files = files.map(|file| file.unwrap().path());
     let file = files.find(|file| file.extension().is_some_and(|end| end == "tbp"));
@@ -204,28 +207,28 @@ fn a_backup_is_searched_without_a_node_and_its_payloads_need_a_key() {
     let changed = vec![1; fs::read(&file).unwrap().len()];
     for (bytes, why) in [(changed, "changed or swapped"), (vec![1], "cut short")] {
         fs::write(&file, bytes).unwrap();
-        assert_has(&offline(&office, &with_key, 0), why);
+        assert_has(&offline(&fixture, &with_key, 0), why);
     }
     fs::remove_file(file).unwrap();
-    assert_has(&offline(&office, &with_key, 0), "arguments   (missing");
+    assert_has(&offline(&fixture, &with_key, 0), "arguments   (missing");
 }
 
 #[test]
 fn an_auditor_signs_in_to_the_console_and_survives_a_restore() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let ((token, _), base) = (
-        office.user("ida", "auditor"),
-        office.nodes[0].address("admin"),
+        fixture.user("ida", "auditor"),
+        fixture.nodes[0].address("admin"),
     );
     let headers = format!("Origin: {base}\r\nContent-Type: application/json\r\n");
     let (url, body) = (format!("{base}/api/v1/session"), json!({"token": token}));
     let session = http::send("POST", &url, &headers, &body.to_string());
     assert_has(&session.body, r#""role":"auditor""#);
 
-    let home = office.home.path();
-    office.run(&format!("backup create {}/backup", home.display()), 0);
+    let home = fixture.home.path();
+    fixture.run(&format!("backup create {}/backup", home.display()), 0);
     let restore = "backup restore backup --dir restored --grants keep --listen 127.0.0.1:0";
-    offline(&office, restore, 0);
+    offline(&fixture, restore, 0);
     let records = Records::open(&home.join("restored"), 0).unwrap();
     let mut records = records.map(|record| text(&record.unwrap().1));
     assert!(records.any(|record| record.contains(r#""target":"ida","name":"auditor""#)));

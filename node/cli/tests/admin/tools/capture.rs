@@ -22,22 +22,22 @@ use crate::secrets::hits;
 const ARGUMENT: &str = "cAn4ry/aRg+Qx81?zzWm30";
 const RESULT: &str = "cAn4ry/rEs+Lk55?ttHe72";
 
-pub(super) fn seal_key(office: &ClusterFixture) -> RestoreKey {
-    let file = office.nodes[0].dir.join("keys/seal.key");
+pub(super) fn seal_key(fixture: &ClusterFixture) -> RestoreKey {
+    let file = fixture.nodes[0].dir.join("keys/seal.key");
     RestoreKey::Seal(Dir::seal_keys_at(&file).unwrap())
 }
 
 /// Takes a backup, and returns its state.
-pub(super) fn backed_up(office: &ClusterFixture) -> State {
-    let folder = tempfile::tempdir_in(office.home.path()).unwrap().keep();
+pub(super) fn backed_up(fixture: &ClusterFixture) -> State {
+    let folder = tempfile::tempdir_in(fixture.home.path()).unwrap().keep();
     let backup: PathBuf = folder.join("backup");
-    office.json(&format!("backup create {}", backup.display()));
+    fixture.json(&format!("backup create {}", backup.display()));
     read_state(&backup).unwrap().state
 }
 
 /// Each payload in a node's files as `PATH VALUE`, or why it cannot be read.
-fn read_with(office: &ClusterFixture, node: usize, decryptor: &Decryptor) -> Vec<String> {
-    let dir = &office.nodes[node].dir;
+fn read_with(fixture: &ClusterFixture, node: usize, decryptor: &Decryptor) -> Vec<String> {
+    let dir = &fixture.nodes[node].dir;
     let mut files = PayloadFiles::open(dir);
     let records = Records::open(dir, 0).unwrap().map(Result::unwrap);
     let read = records.filter_map(|(index, record)| {
@@ -55,17 +55,17 @@ fn read_with(office: &ClusterFixture, node: usize, decryptor: &Decryptor) -> Vec
     read.collect()
 }
 
-fn payloads(office: &ClusterFixture) -> Vec<String> {
-    let decryptor = seal_key(office).decryptor(&backed_up(office)).unwrap();
-    read_with(office, 0, &decryptor)
+fn payloads(fixture: &ClusterFixture) -> Vec<String> {
+    let decryptor = seal_key(fixture).decryptor(&backed_up(fixture)).unwrap();
+    read_with(fixture, 0, &decryptor)
 }
 
-fn agent_with(office: &ClusterFixture, audit: &Value) -> Agent {
-    let agent = office.agent("s", &json!({}));
+fn agent_with(fixture: &ClusterFixture, audit: &Value) -> Agent {
+    let agent = fixture.agent("s", &json!({}));
     let policy = json!({
         "version": "1", "default": "allow", "audit": audit, "tools": {"denied": {"deny": "No."}}
     });
-    office.run(&format!("policy apply s {}", office.file("p", &policy)), 0);
+    fixture.run(&format!("policy apply s {}", fixture.file("p", &policy)), 0);
     agent
 }
 
@@ -73,24 +73,24 @@ fn tools(names: &str) -> [Value; 1] {
     [names.split(' ').map(|name| tool(name, "")).collect()]
 }
 
-fn erase_today(office: &ClusterFixture) {
-    let created = office.json("grant show s")["created"].clone();
+fn erase_today(fixture: &ClusterFixture) {
+    let created = fixture.json("grant show s")["created"].clone();
     let day = created.as_str().unwrap();
-    office.run(&format!("audit erase --grant s --day {day:.10}"), 0);
+    fixture.run(&format!("audit erase --grant s --day {day:.10}"), 0);
 }
 
 #[test]
 fn a_new_cluster_stores_the_exact_arguments_of_every_call_on_every_node() {
-    let office = ClusterFixture::of(3, "");
-    let setting = office.json("audit capture");
+    let fixture = ClusterFixture::of(3, "");
+    let setting = fixture.json("audit capture");
     assert_eq!(setting["level"], "arguments");
     assert_eq!(setting["retention_seconds"], 90 * 86_400);
-    let script = office.server("s", &tools("a denied"));
-    let agent = agent_with(&office, &json!({}));
+    let script = fixture.server("s", &tools("a denied"));
+    let agent = agent_with(&fixture, &json!({}));
     let exact = r#"{ "b":1.50, "a":"\u00e9" }"#;
     let params = format!(r#"{{"name":"a","arguments":{exact}}}"#);
     let call = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
-    assert_has(&agent.at(&office.nodes[1]).send("POST", &call), "ran");
+    assert_has(&agent.at(&fixture.nodes[1]).send("POST", &call), "ran");
     assert_has(&script.lock().heard[0].body, exact);
     assert_has(&agent.call("denied", &json!({"n": 2})), "POLICY DENIED");
     agent.ask("tools/call", &json!({"name": "a"}));
@@ -107,29 +107,29 @@ fn a_new_cluster_stores_the_exact_arguments_of_every_call_on_every_node() {
         r#"args {"n":3}"#,
         r#"args {"n":4}"#,
     ];
-    let decryptor = seal_key(&office).decryptor(&backed_up(&office)).unwrap();
-    assert_eq!(read_with(&office, 0, &decryptor), expected);
+    let decryptor = seal_key(&fixture).decryptor(&backed_up(&fixture)).unwrap();
+    assert_eq!(read_with(&fixture, 0, &decryptor), expected);
     for node in 1..3 {
-        eventually(|| (read_with(&office, node, &decryptor) == expected).then_some(()));
+        eventually(|| (read_with(&fixture, node, &decryptor) == expected).then_some(()));
     }
 }
 
 #[test]
 fn a_policy_overrides_the_setting_and_results_are_stored_as_the_server_sent_them() {
-    let office = ClusterFixture::of(1, "");
-    office.run("audit capture none", 0);
-    let script = office.server("s", &tools("plain sealed keys"));
+    let fixture = ClusterFixture::of(1, "");
+    fixture.run("audit capture none", 0);
+    let script = fixture.server("s", &tools("plain sealed keys"));
     let audit = json!({"tools": {"sealed": {"level": "sealed"}, "keys": {"level": "keys"}}});
-    let agent = agent_with(&office, &audit);
+    let agent = agent_with(&fixture, &audit);
     agent.call("plain", &json!({"n": 1}));
     agent.call("sealed", &json!({"n": 2}));
     let streamed = result(&content("streamed"));
     script.lock().answer = events(&[&streamed]);
-    office.run("audit capture all", 0);
+    fixture.run("audit capture all", 0);
     agent.call("keys", &json!({"n": 3}));
     agent.call("plain", &json!({"n": 4}));
     let redacting = json!({"plain": {"results": [{"find": "emails", "do": "redact"}]}});
-    office.apply("s", &redacting);
+    fixture.apply("s", &redacting);
     let personal = result(&content("ann@example.com"));
     script.lock().answer = whole(&personal);
     assert!(!agent.call("plain", &json!({"n": 5})).contains("ann@"));
@@ -138,72 +138,75 @@ fn a_policy_overrides_the_setting_and_results_are_stored_as_the_server_sent_them
         .into_iter()
         .zip(replies)
         .flat_map(|(n, reply)| [format!(r#"args {{"n":{n}}}"#), format!("reply {reply}")]);
-    assert_eq!(payloads(&office), Vec::from_iter(expected));
+    assert_eq!(payloads(&fixture), Vec::from_iter(expected));
 }
 
 #[test]
 fn a_call_whose_payload_cannot_be_stored_is_marked_or_denied() {
-    let office = ClusterFixture::of(1, "");
-    office.run("audit capture --limit 1KiB", 0);
-    let script = office.server("s", &tools("a strict"));
-    let agent = agent_with(&office, &json!({"tools": {"strict": {"required": true}}}));
+    let fixture = ClusterFixture::of(1, "");
+    fixture.run("audit capture --limit 1KiB", 0);
+    let script = fixture.server("s", &tools("a strict"));
+    let agent = agent_with(&fixture, &json!({"tools": {"strict": {"required": true}}}));
     let of_length = |bytes: usize| json!({"x": "x".repeat(bytes - 8)});
     assert_has(&agent.call("strict", &of_length(1024)), "ran");
     assert_has(&agent.call("a", &of_length(1025)), "ran");
     assert_has(&agent.call("strict", &of_length(1025)), "must be stored");
-    assert_eq!(office.last("intent")["rule"], "/audit/required");
+    assert_eq!(fixture.last("intent")["rule"], "/audit/required");
     let fitting = format!("args {}", of_length(1024));
-    assert_eq!(payloads(&office), [&fitting, "too_large", "too_large"]);
-    erase_today(&office);
+    assert_eq!(payloads(&fixture), [&fitting, "too_large", "too_large"]);
+    erase_today(&fixture);
     assert_has(&agent.call("a", &json!({})), "ran");
     assert_has(&agent.call("strict", &json!({})), "no encryption key");
-    assert_eq!(payloads(&office)[3..], ["no_key", "no_key"]);
+    assert_eq!(payloads(&fixture)[3..], ["no_key", "no_key"]);
     assert_eq!(script.lock().heard.len(), 3);
 }
 
 #[test]
 fn the_setting_is_validated_and_a_shorter_retention_is_confirmed() {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &tools("a"));
-    office.run("audit capture --retention 30d --limit 4MiB", 0);
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &tools("a"));
+    fixture.run("audit capture --retention 30d --limit 4MiB", 0);
     let large = json!({"x": "x".repeat(3 << 20)});
-    office.agent("s", &json!({})).call("a", &large);
-    assert!(payloads(&office) == [format!("args {large}")]);
-    assert_has(&office.run("audit capture --retention 7d", 2), "--yes");
-    let (token, reader) = (office.token(), office.user("rita", "reader").0);
+    fixture.agent("s", &json!({})).call("a", &large);
+    assert!(payloads(&fixture) == [format!("args {large}")]);
+    assert_has(&fixture.run("audit capture --retention 7d", 2), "--yes");
+    let (token, reader) = (fixture.token(), fixture.user("rita", "reader").0);
     for body in [
         r#"{"level":"results"}"#,
         r#"{"limit_bytes":0}"#,
         r#"{"limit_bytes":16777217}"#,
         r#"{"retention_seconds":18446744073709551615}"#,
     ] {
-        let refused = office.api(0, &token, "PUT audit/capture", body);
+        let refused = fixture.api(0, &token, "PUT audit/capture", body);
         assert_has(&refused.body, "TB-ADMIN-CAPTURE");
     }
     assert_eq!(
-        office.api(0, &reader, "PUT audit/capture", "{}").status(),
+        fixture.api(0, &reader, "PUT audit/capture", "{}").status(),
         403
     );
     assert_has(
-        &office.api(0, &reader, "GET audit/capture", "").body,
+        &fixture.api(0, &reader, "GET audit/capture", "").body,
         "2592000",
     );
-    assert_has(&office.run("audit capture --retention 7d --yes", 0), "4MiB");
-    assert_eq!(office.json("credential list"), json!([]));
-    let removal = office.api(0, &token, "DELETE credentials/payload:1", "");
+    assert_has(
+        &fixture.run("audit capture --retention 7d --yes", 0),
+        "4MiB",
+    );
+    assert_eq!(fixture.json("credential list"), json!([]));
+    let removal = fixture.api(0, &token, "DELETE credentials/payload:1", "");
     assert_eq!(removal.status(), 404);
 }
 
 /// `Refusal::NoPayloadKey`
 #[test]
 fn a_node_that_cannot_encrypt_forwards_nothing_that_must_be_captured() {
-    let mut office = ClusterFixture::of(1, "");
-    let script = office.server("s", &tools("a off"));
-    let agent = agent_with(&office, &json!({"tools": {"off": {"capture": "none"}}}));
-    office.nodes[0].kill();
-    fs::remove_file(office.nodes[0].dir.join("keys/seal.key")).unwrap();
-    office.nodes[0].restart();
-    let agent = agent.at(&office.nodes[0]);
+    let mut fixture = ClusterFixture::of(1, "");
+    let script = fixture.server("s", &tools("a off"));
+    let agent = agent_with(&fixture, &json!({"tools": {"off": {"capture": "none"}}}));
+    fixture.nodes[0].kill();
+    fs::remove_file(fixture.nodes[0].dir.join("keys/seal.key")).unwrap();
+    fixture.nodes[0].restart();
+    let agent = agent.at(&fixture.nodes[0]);
     assert_has(&agent.call("a", &json!({})), "lacks the key");
     assert!(script.lock().heard.is_empty());
     assert_has(&agent.call("off", &json!({})), "ran");
@@ -211,44 +214,44 @@ fn a_node_that_cannot_encrypt_forwards_nothing_that_must_be_captured() {
 
 #[test]
 fn after_a_leak_new_payloads_have_a_new_secret_and_old_ones_stay_readable() {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &tools("a"));
-    let agent = office.agent("s", &json!({}));
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &tools("a"));
+    let agent = fixture.agent("s", &json!({}));
     agent.call("a", &json!({"n": 1}));
-    let leaked = seal_key(&office).decryptor(&backed_up(&office)).unwrap();
-    let leaked_key = seal_key(&office);
-    office.run("seal rotate --leaked", 0);
+    let leaked = seal_key(&fixture).decryptor(&backed_up(&fixture)).unwrap();
+    let leaked_key = seal_key(&fixture);
+    fixture.run("seal rotate --leaked", 0);
     agent.call("a", &json!({"n": 2}));
-    eventually(|| (office.json("seal status")["keys"] == json!([2])).then_some(()));
-    assert_eq!(payloads(&office), [r#"args {"n":1}"#, r#"args {"n":2}"#]);
+    eventually(|| (fixture.json("seal status")["keys"] == json!([2])).then_some(()));
+    assert_eq!(payloads(&fixture), [r#"args {"n":1}"#, r#"args {"n":2}"#]);
     assert_eq!(
-        read_with(&office, 0, &leaked),
+        read_with(&fixture, 0, &leaked),
         [r#"args {"n":1}"#, "no_key"]
     );
-    assert!(leaked_key.decryptor(&backed_up(&office)).is_err());
+    assert!(leaked_key.decryptor(&backed_up(&fixture)).is_err());
 }
 
 #[test]
 fn no_payload_is_in_any_byte_that_is_written_and_erasure_leaves_no_key() {
-    let mut office = ClusterFixture::of(3, "");
-    office.run("audit capture all", 0);
-    let script = office.server("s", &tools("a denied"));
+    let mut fixture = ClusterFixture::of(3, "");
+    fixture.run("audit capture all", 0);
+    let script = fixture.server("s", &tools("a denied"));
     script.lock().answer = whole(&result(&content(RESULT)));
-    let agent = agent_with(&office, &json!({}));
-    for (node, tool) in office.nodes.iter().zip(["a", "denied", "a"]) {
+    let agent = agent_with(&fixture, &json!({}));
+    for (node, tool) in fixture.nodes.iter().zip(["a", "denied", "a"]) {
         agent.at(node).call(tool, &json!({"text": ARGUMENT}));
     }
-    let draft = office.file("draft", &json!({"version": "1"}));
-    office.run(&format!("policy replay s {draft}"), 0);
-    let read = payloads(&office);
+    let draft = fixture.file("draft", &json!({"version": "1"}));
+    fixture.run(&format!("policy replay s {draft}"), 0);
+    let read = payloads(&fixture);
     let count = |canary| read.iter().filter(|it| it.contains(canary)).count();
     assert_eq!((count(ARGUMENT), count(RESULT)), (3, 2));
-    erase_today(&office);
-    assert_eq!(payloads(&office), ["erased"; 5]);
-    office.nodes[0].write_all();
-    office.nodes[0].note(office.metrics().as_bytes());
-    office.nodes.iter_mut().for_each(|node| node.kill());
-    let found = hits(office.home.path(), &[ARGUMENT.into(), RESULT.into()]);
+    erase_today(&fixture);
+    assert_eq!(payloads(&fixture), ["erased"; 5]);
+    fixture.nodes[0].write_all();
+    fixture.nodes[0].note(fixture.metrics().as_bytes());
+    fixture.nodes.iter_mut().for_each(|node| node.kill());
+    let found = hits(fixture.home.path(), &[ARGUMENT.into(), RESULT.into()]);
     assert!(found.is_empty(), "{found:?}");
 }
 
@@ -267,20 +270,20 @@ fn sealed_keys(state: &State) -> Vec<[u8; 32]> {
 
 #[test]
 fn an_erased_day_key_is_in_no_nodes_state() {
-    let office = ClusterFixture::of(3, "");
-    office.server("s", &tools("a"));
-    office.agent("s", &json!({})).call("a", &json!({"n": 1}));
-    let keys = sealed_keys(&backed_up(&office));
+    let fixture = ClusterFixture::of(3, "");
+    fixture.server("s", &tools("a"));
+    fixture.agent("s", &json!({})).call("a", &json!({"n": 1}));
+    let keys = sealed_keys(&backed_up(&fixture));
     assert_eq!(keys.len(), 1);
     let has_key = |node: usize| {
-        let folder = tempfile::tempdir_in(office.home.path()).unwrap();
+        let folder = tempfile::tempdir_in(fixture.home.path()).unwrap();
         let backup = folder.path().join("backup");
-        office.nodes[node].json(&["backup", "create", backup.to_str().unwrap()]);
+        fixture.nodes[node].json(&["backup", "create", backup.to_str().unwrap()]);
         let bytes = fs::read(backup.join("state")).unwrap();
         bytes.windows(32).any(|window| window == keys[0])
     };
     assert!(has_key(0));
-    erase_today(&office);
+    erase_today(&fixture);
     for node in 0..3 {
         eventually(|| (!has_key(node)).then_some(()));
     }
@@ -300,15 +303,15 @@ fn files_with(path: PathBuf, key: &Regex) -> Vec<PathBuf> {
 /// after a number of bytes.
 #[test]
 fn an_erased_day_key_leaves_the_raft_log_and_the_database() {
-    let office = ClusterFixture::of(1, "");
-    office.server("s", &tools("a"));
-    let other = office.server("t", &tools("a"));
-    office.agent("s", &json!({})).call("a", &json!({"n": 1}));
-    let key = sealed_keys(&backed_up(&office))[0];
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &tools("a"));
+    let other = fixture.server("t", &tools("a"));
+    fixture.agent("s", &json!({})).call("a", &json!({"n": 1}));
+    let key = sealed_keys(&backed_up(&fixture))[0];
     let key = key.map(|byte| format!(r"\x{byte:02x}")).concat();
     let key = Regex::new(&format!("(?-u){key}")).unwrap();
     let (filler, large) = (
-        office.agent("t", &json!({})),
+        fixture.agent("t", &json!({})),
         json!({"text": "x".repeat(250_000)}),
     );
     let fill = |calls, arguments: &Value| {
@@ -317,7 +320,7 @@ fn an_erased_day_key_leaves_the_raft_log_and_the_database() {
             other.lock().heard.clear();
         }
     };
-    let holders = || files_with(office.nodes[0].dir.clone(), &key);
+    let holders = || files_with(fixture.nodes[0].dir.clone(), &key);
     fill(80, &large);
     eventually(|| {
         holders()
@@ -325,7 +328,7 @@ fn an_erased_day_key_leaves_the_raft_log_and_the_database() {
             .any(|file| file.extension() == Some("sst".as_ref()))
             .then_some(())
     });
-    erase_today(&office);
+    erase_today(&fixture);
     fill(520, &json!({}));
     fill(300, &large);
     eventually(|| holders().is_empty().then_some(()));

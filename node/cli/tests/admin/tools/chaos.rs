@@ -21,31 +21,31 @@ fn rounds(short: usize, full: usize) -> usize {
 
 #[test]
 fn every_node_counts_a_result_before_evaluating_the_next_call() {
-    let office = ClusterFixture::of(3, UNLIMITED);
-    let issues = office.server("issues", &[json!([tool("get_issue", "")])]);
+    let fixture = ClusterFixture::of(3, UNLIMITED);
+    let issues = fixture.server("issues", &[json!([tool("get_issue", "")])]);
     issues.lock().answer = whole(&result(&content(&"word ".repeat(10_240))));
-    let http = office.server("http", &[json!([tool("http_request.post", "")])]);
+    let http = fixture.server("http", &[json!([tool("http_request.post", "")])]);
     let urls = json!({"find": "urls", "except": ["https://github.com/acme/"], "do": "redact"});
     let seen = json!({"path": "seen.public", "op": "gt", "value": 51_200});
     let rule = json!({"conditions": [seen], "on_deny": "Over 50 KB.", "ask": "1h"});
     let posting = json!({"http_request.post": {"schema": "closed", "deny_if": [rule]}});
-    assert_has(&office.apply("http", &posting), "TB-POL-121");
-    let reader = office.agent(
+    assert_has(&fixture.apply("http", &posting), "TB-POL-121");
+    let reader = fixture.agent(
         "issues",
         &json!({"get_issue": {"labels": ["public"], "results": [urls]}}),
     );
-    assert!(!office.apply("http", &posting).contains("TB-POL-121"));
-    let poster = office.agent("http", &posting);
-    let ((bob, _), rounds) = (office.user("bob", "approver"), rounds(30, 10_000));
+    assert!(!fixture.apply("http", &posting).contains("TB-POL-121"));
+    let poster = fixture.agent("http", &posting);
+    let ((bob, _), rounds) = (fixture.user("bob", "approver"), rounds(30, 10_000));
     for round in 0..rounds {
-        let reader = reader.at(&office.nodes[round % 3]);
-        let poster = poster.at(&office.nodes[(round + 1 + round / 3 % 2) % 3]);
+        let reader = reader.at(&fixture.nodes[round % 3]);
+        let poster = poster.at(&fixture.nodes[(round + 1 + round / 3 % 2) % 3]);
         assert_has(&reader.call("get_issue", &json!({})), "word word");
         assert_has(
             &poster.call("http_request.post", &json!({})),
             "[APPROVAL NEEDED] Over 50 KB.",
         );
-        let review = office.api(
+        let review = fixture.api(
             round % 3,
             &bob,
             "POST owners/ann/review",
@@ -60,19 +60,19 @@ fn every_node_counts_a_result_before_evaluating_the_next_call() {
 
 #[test]
 fn an_approved_call_passes_once_among_many_clients() {
-    let mut office = ClusterFixture::of(3, UNLIMITED);
-    let server = office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({"a": always_asks()}));
-    let ((bob, _), rounds) = (office.user("bob", "approver"), rounds(5, 1_000));
+    let mut fixture = ClusterFixture::of(3, UNLIMITED);
+    let server = fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({"a": always_asks()}));
+    let ((bob, _), rounds) = (fixture.user("bob", "approver"), rounds(5, 1_000));
     let mut heard = BTreeMap::new();
     for round in 0..rounds {
-        let agents = Vec::from_iter(office.nodes.iter().map(|node| agent.at(node)));
+        let agents = Vec::from_iter(fixture.nodes.iter().map(|node| agent.at(node)));
         let id = request_in(&agents[0].call("a", &json!({})));
-        let given = office.api(round % 3, &bob, &format!("POST approvals/{id}/give"), "");
+        let given = fixture.api(round % 3, &bob, &format!("POST approvals/{id}/give"), "");
         assert_eq!(given.status(), 200, "{given:?}");
         let leader = (round % 50 == 3).then(|| {
             eventually(|| {
-                usize::try_from(office.json("cluster status")["leader"].as_u64()? - 1).ok()
+                usize::try_from(fixture.json("cluster status")["leader"].as_u64()? - 1).ok()
             })
         });
         let together = Barrier::new(CLIENTS + 1);
@@ -86,14 +86,14 @@ fn an_approved_call_passes_once_among_many_clients() {
             together.wait();
             if let Some(leader) = leader {
                 thread::sleep(Duration::from_millis(round as u64 / 50));
-                office.nodes[leader].kill();
+                fixture.nodes[leader].kill();
             }
         });
         if let Some(leader) = leader {
-            office.nodes[leader].restart();
+            fixture.nodes[leader].restart();
         }
         // If a crash aborted every client's attempt, the first of these calls uses the approval.
-        let first = agent.at(&office.nodes[0]);
+        let first = agent.at(&fixture.nodes[0]);
         eventually(|| {
             first
                 .call("a", &json!({}))
@@ -107,7 +107,7 @@ fn an_approved_call_passes_once_among_many_clients() {
         );
         heard.insert(id, count);
     }
-    let admitted = office
+    let admitted = fixture
         .records("intent")
         .into_iter()
         .filter(|intent| intent["verdict"] == "allow");

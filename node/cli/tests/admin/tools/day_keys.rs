@@ -38,12 +38,12 @@ fn commit_offline(dir: &Dir, commands: &[Command]) {
 
 /// A node whose grant `s` has plaintext keys for three past days, as an earlier release left them.
 fn with_past_keys() -> (ClusterFixture, Agent, GrantId) {
-    let mut office = ClusterFixture::of(1, "");
-    office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({}));
-    let id = office.json("grant show s")["id"].clone();
+    let mut fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({}));
+    let id = fixture.json("grant show s")["id"].clone();
     let grant = GrantId(id.as_str().unwrap().as_bytes().try_into().unwrap());
-    let node = &mut office.nodes[0];
+    let node = &mut fixture.nodes[0];
     node.kill();
     let puts = [DAY - 1, DAY, DAY + 1].map(|day| Command::DayKeyPut {
         grant,
@@ -53,39 +53,42 @@ fn with_past_keys() -> (ClusterFixture, Agent, GrantId) {
     commit_offline(&Dir::open(&node.dir).unwrap(), &puts);
     node.restart();
     let agent = agent.at(node);
-    (office, agent, grant)
+    (fixture, agent, grant)
 }
 
-fn opening(office: &ClusterFixture) -> Value {
+fn opening(fixture: &ClusterFixture) -> Value {
     let asked = json!({"grant": "s", "call": CALL, "path": "args"}).to_string();
-    let answer = office.api(0, &office.token(), "POST audit/openings", &asked);
+    let answer = fixture.api(0, &fixture.token(), "POST audit/openings", &asked);
     answer.body.parse::<Value>().unwrap()["opening"].clone()
 }
 
 #[test]
 fn past_keys_are_sealed_read_from_disk_and_restored_only_with_a_key() {
-    let (mut office, _, grant) = with_past_keys();
-    let backup = office.home.path().join("backup").display().to_string();
-    office.json(&format!("backup create {backup}"));
+    let (mut fixture, _, grant) = with_past_keys();
+    let backup = fixture.home.path().join("backup").display().to_string();
+    fixture.json(&format!("backup create {backup}"));
     let state = fs::read(format!("{backup}/state")).unwrap();
     assert!(!state.windows(32).any(|bytes| bytes == KEY.0));
     let expected = json!(hex(&Openings::new(&KEY.0, CALL).of("args")));
-    office.run("seal rotate", 0);
-    assert_eq!(opening(&office), expected);
-    let decryptor = seal_key(&office).decryptor(&backed_up(&office)).unwrap();
+    fixture.run("seal rotate", 0);
+    assert_eq!(opening(&fixture), expected);
+    let decryptor = seal_key(&fixture).decryptor(&backed_up(&fixture)).unwrap();
     assert_eq!(decryptor.day_key(grant, DAY), Ok(KEY));
 
-    let key = format!("--seal-key={}/keys/seal.key", office.nodes[0].dir.display());
+    let key = format!(
+        "--seal-key={}/keys/seal.key",
+        fixture.nodes[0].dir.display()
+    );
     let restore = ["backup", "restore", &backup, "--grants=keep", &key];
-    office.nodes[0] = Node::builder()
+    fixture.nodes[0] = Node::builder()
         .captured()
-        .create(office.home.path().join("with"), &restore);
-    assert_eq!(opening(&office), expected);
-    office.nodes[0] = Node::builder()
+        .create(fixture.home.path().join("with"), &restore);
+    assert_eq!(opening(&fixture), expected);
+    fixture.nodes[0] = Node::builder()
         .captured()
-        .create(office.home.path().join("without"), &restore[..4]);
-    assert_eq!(opening(&office), Value::Null);
-    let said = fs::read_to_string(office.nodes[0].dir.with_extension("said")).unwrap();
+        .create(fixture.home.path().join("without"), &restore[..4]);
+    assert_eq!(opening(&fixture), Value::Null);
+    let said = fs::read_to_string(fixture.nodes[0].dir.with_extension("said")).unwrap();
     assert_has(&said, "day keys were not restored (3)");
 }
 
@@ -147,88 +150,91 @@ fn log_with_a_rename(dir: &Dir) -> Vec<Command> {
 
 #[test]
 fn after_an_upgrade_a_hold_covers_a_grant_that_was_revoked_under_a_former_name() {
-    let mut office = ClusterFixture::of(1, "");
-    office.nodes[0].kill();
-    fs::remove_dir_all(&office.nodes[0].dir).unwrap();
-    office.run("init --listen 127.0.0.1:0 --admin 127.0.0.1:0", 0);
-    let dir = Dir::open(&office.nodes[0].dir).unwrap();
+    let mut fixture = ClusterFixture::of(1, "");
+    fixture.nodes[0].kill();
+    fs::remove_dir_all(&fixture.nodes[0].dir).unwrap();
+    fixture.run("init --listen 127.0.0.1:0 --admin 127.0.0.1:0", 0);
+    let dir = Dir::open(&fixture.nodes[0].dir).unwrap();
     commit_offline(&dir, &log_with_a_rename(&dir));
-    office.nodes[0].restart();
-    eventually(|| office.nodes[0].log().find("imported former users"));
-    office.run("audit hold add case --user anna --reason inquiry", 0);
-    assert_has(&office.run("audit erase --grant a --to today", 6), "`case`");
-    office.run("audit erase --grant c --to today", 0);
-    office.run("audit hold remove case", 0);
-    let erased = office.json("audit erase --user anna --to today");
+    fixture.nodes[0].restart();
+    eventually(|| fixture.nodes[0].log().find("imported former users"));
+    fixture.run("audit hold add case --user anna --reason inquiry", 0);
+    assert_has(
+        &fixture.run("audit erase --grant a --to today", 6),
+        "`case`",
+    );
+    fixture.run("audit erase --grant c --to today", 0);
+    fixture.run("audit hold remove case", 0);
+    let erased = fixture.json("audit erase --user anna --to today");
     assert_eq!(erased["records"].as_array().unwrap().len(), 2);
 }
 
 #[test]
 fn an_erasure_neither_reaches_nor_hides_another_holder_of_a_name() {
-    let (office, first, _) = with_past_keys();
+    let (fixture, first, _) = with_past_keys();
     first.call("a", &json!({"n": 0}));
-    office.run("user rename ann anna", 0);
-    office.run("grant revoke s", 0);
-    office.agent("s", &json!({})).call("a", &json!({"n": 1}));
+    fixture.run("user rename ann anna", 0);
+    fixture.run("grant revoke s", 0);
+    fixture.agent("s", &json!({})).call("a", &json!({"n": 1}));
     for period in ["--to today", "--day today"] {
-        let refused = office.run(&format!("audit erase --grant s {period}"), 2);
+        let refused = fixture.run(&format!("audit erase --grant s {period}"), 2);
         assert_has(&refused, "several users");
     }
-    let other = office.json("user show ann")["id"].clone();
-    let erased = office.json("audit erase --user anna --to today");
+    let other = fixture.json("user show ann")["id"].clone();
+    let erased = fixture.json("audit erase --user anna --to today");
     assert_eq!(erased["records"].as_array().unwrap().len(), 4);
     assert_has(&erased["warnings"].to_string(), other.as_str().unwrap());
 }
 
 #[test]
 fn a_sealed_node_serves_a_call_that_is_not_captured() {
-    let (mut office, agent, _) = with_past_keys();
-    office.run("audit capture none", 0);
-    let node = &mut office.nodes[0];
+    let (mut fixture, agent, _) = with_past_keys();
+    fixture.run("audit capture none", 0);
+    let node = &mut fixture.nodes[0];
     node.kill();
     fs::write(node.dir.join("keys/seal.key"), "damaged").unwrap();
     node.restart();
     assert_has(&agent.at(node).call("a", &json!({"n": 1})), "ran");
-    assert_eq!(office.json("seal status")["opens"], false);
+    assert_eq!(fixture.json("seal status")["opens"], false);
 }
 
 #[test]
 fn erasing_a_users_period_is_one_request_and_a_shared_name_needs_the_id() {
-    let (office, _, grant) = with_past_keys();
-    let id = office.json("user list")[0]["id"].clone();
+    let (fixture, _, grant) = with_past_keys();
+    let id = fixture.json("user list")[0]["id"].clone();
     let id = id.as_str().unwrap();
-    let second = office.granted("second --server s --policy s --owner ann");
+    let second = fixture.granted("second --server s --policy s --owner ann");
     second.call("a", &json!({"n": 1}));
-    office.run("grant revoke s", 0);
-    office.run("user rename ann anna", 0);
-    let other = office.granted("other --server s --policy s --owner ann");
+    fixture.run("grant revoke s", 0);
+    fixture.run("user rename ann anna", 0);
+    let other = fixture.granted("other --server s --policy s --owner ann");
     other.call("a", &json!({"n": 2}));
-    let shown = office.json(&format!("user show {id}"));
+    let shown = fixture.json(&format!("user show {id}"));
     assert_eq!(
         (&shown["name"], &shown["former_names"]),
         (&json!("anna"), &json!(["ann"]))
     );
     assert_eq!(shown["grants"].as_array().unwrap().len(), 2);
     assert_has(
-        &office.run("audit erase --user ann --to today", 6),
+        &fixture.run("audit erase --user ann --to today", 6),
         &format!("{id} (now `anna`)"),
     );
 
-    let [author, approver] = ["bob", "cat"].map(|name| office.user(name, "administrator").1);
-    office.run("two-person everything", 0);
-    let said = office.run(
+    let [author, approver] = ["bob", "cat"].map(|name| fixture.user(name, "administrator").1);
+    fixture.run("two-person everything", 0);
+    let said = fixture.run(
         &format!("audit erase --user {id} --from 2024-10-04 {author}"),
         75,
     );
     let found = Regex::new(r"approval approve (\w+)").unwrap();
     let request = &found.captures(&said).unwrap()[1];
-    let shown = office.run(&format!("approval show {request}"), 0);
+    let shown = fixture.run(&format!("approval show {request}"), 0);
     for text in ["anna", "2024-10-04 to", "second", "not captured"] {
         assert_has(&shown, text);
     }
-    office.run(&format!("approval approve {request} {approver}"), 0);
-    eventually(|| (office.records("erase").len() == 3).then_some(()));
-    let state = backed_up(&office);
+    fixture.run(&format!("approval approve {request} {approver}"), 0);
+    eventually(|| (fixture.records("erase").len() == 3).then_some(()));
+    let state = backed_up(&fixture);
     assert_eq!(Vec::from_iter(state.days_with_keys(grant)), [DAY - 1]);
     let other = state.grant_by_label("other").unwrap().id;
     assert_eq!(state.days_with_keys(other).count(), 1);

@@ -11,12 +11,12 @@ const KEY: &str = "c4nary/Zk20+qpW81";
 
 #[test]
 fn a_credential_that_a_server_repeats_is_removed_everywhere() {
-    let mut office = ClusterFixture::of(1, "");
+    let mut fixture = ClusterFixture::of(1, "");
     let set = ["credential", "set", "key", "--from", "env:VALUE"];
-    assert!(office.nodes[0].run_with(&set, KEY).status.success());
+    assert!(fixture.nodes[0].run_with(&set, KEY).status.success());
     let tools = [json!([tool("a", &format!("Uses the key {KEY}."))])];
-    let server = office.server("s --header X-Api-Key:stored:key", &tools);
-    let agent = office.agent("s", &json!({})).in_session();
+    let server = fixture.server("s --header X-Api-Key:stored:key", &tools);
+    let agent = fixture.agent("s", &json!({})).in_session();
     let got = |answer: String| {
         assert_has(&answer, "[credential removed by the gateway");
         assert!(!answer.contains("Zk20"), "{answer}");
@@ -40,8 +40,8 @@ fn a_credential_that_a_server_repeats_is_removed_everywhere() {
     }
     got(agent.with("Accept: text/event-stream").send("GET", ""));
     assert_has(&server.lock().heard[0].head, KEY);
-    office.nodes[0].write_all();
-    office.nodes[0].kill();
-    let found = hits(office.home.path(), &[KEY.to_owned()]);
+    fixture.nodes[0].write_all();
+    fixture.nodes[0].kill();
+    let found = hits(fixture.home.path(), &[KEY.to_owned()]);
     assert!(found.is_empty(), "{found:?}");
 }

@@ -20,10 +20,10 @@ fn rules(of: &str, action: &str) -> Value {
 
 #[test]
 fn a_planted_secret_is_filtered_on_every_route() {
-    let mut office = ClusterFixture::of(1, "\n[http]\nrecord_in_answers = true\n");
+    let mut fixture = ClusterFixture::of(1, "\n[http]\nrecord_in_answers = true\n");
     for (action, mark) in [("redact", "[redacted]"), ("withhold", "[RESULT WITHHELD]")] {
-        let server = office.server(action, &[json!([tool("a", "")])]);
-        let agent = office.agent(action, &rules("a", action)).in_session();
+        let server = fixture.server(action, &[json!([tool("a", "")])]);
+        let agent = fixture.agent(action, &rules("a", action)).in_session();
         let listener = agent.with("Accept: text/event-stream");
         let says = |answer: String| server.lock().answer = answer;
         let got = |answer: String, wanted: &str| {
@@ -66,46 +66,46 @@ fn a_planted_secret_is_filtered_on_every_route() {
         // A task's result is still filtered after the policy's rules have been removed.
         says(whole(&result(&json!({"task": {"taskId": "t1"}}))));
         call(&agent);
-        office.apply(action, &json!({}));
+        fixture.apply(action, &json!({}));
         says(events(&[&notification("tasks/status"), &leak]));
         for method in ["tasks/get", "tasks/result", "tasks/cancel"] {
             got(agent.ask(method, &json!({"taskId": "t1"})), mark);
         }
         got(listener.send("GET", ""), "200 OK");
-        office.apply(action, &rules("*", action));
+        fixture.apply(action, &rules("*", action));
         says(events(&[&log, &leak]));
         for method in ["resources/read", "prompts/get"] {
             got(agent.ask(method, &json!({"uri": "x:y", "name": "p"})), mark);
         }
         got(listener.send("GET", ""), "200 OK");
     }
-    office.nodes[0].write_all();
-    office.nodes[0].kill();
-    let found = hits(office.home.path(), &[SECRET.to_owned()]);
+    fixture.nodes[0].write_all();
+    fixture.nodes[0].kill();
+    let found = hits(fixture.home.path(), &[SECRET.to_owned()]);
     assert!(found.is_empty(), "{found:?}");
 }
 
 #[test]
 fn the_audit_log_commits_to_the_original_and_the_delivered_response() {
-    let office = ClusterFixture::of(1, "");
-    let server = office.server("s", &[json!([tool("a", "")])]);
+    let fixture = ClusterFixture::of(1, "");
+    let server = fixture.server("s", &[json!([tool("a", "")])]);
     let (agent, came) = (
-        office.agent("s", &rules("a", "redact")),
+        fixture.agent("s", &rules("a", "redact")),
         result(&content(SECRET)),
     );
     server.lock().answer = whole(&came);
     let answer = agent.call("a", &json!({}));
     assert_has(&answer, r#""_meta":{"tollbook/labels":["private"]}"#);
-    let outcome = office.last("outcome");
+    let outcome = fixture.last("outcome");
     assert_eq!(outcome["inspected"], "redacted");
     assert_eq!(outcome["finds"], json!([["/tools/a/results/0", 1]]));
     assert_eq!(
-        office.json("owner show ann")["seen"],
+        fixture.json("owner show ann")["seen"],
         json!({"private": 11})
     );
-    assert_has(&office.metrics(), "tollbook_results_redacted_total 1");
+    assert_has(&fixture.metrics(), "tollbook_results_redacted_total 1");
     let (dir, call) = (
-        office.nodes[0].dir.to_str().unwrap(),
+        fixture.nodes[0].dir.to_str().unwrap(),
         outcome["call"].as_str().unwrap(),
     );
     for (path, value) in [
@@ -114,28 +114,28 @@ fn the_audit_log_commits_to_the_original_and_the_delivered_response() {
     ] {
         let disclose = ["audit", "disclose", dir, "--call", call, "--path", path];
         let told = eventually(|| {
-            Some(office.nodes[0].run_with(&disclose, "")).filter(|told| told.status.success())
+            Some(fixture.nodes[0].run_with(&disclose, "")).filter(|told| told.status.success())
         });
-        let file = office.file("disclosure", &String::from_utf8_lossy(&told.stdout));
+        let file = fixture.file("disclosure", &String::from_utf8_lossy(&told.stdout));
         let trust = format!("--trust={dir}/trust.policy");
         let check = ["audit", "check-disclosure", &file, &trust, "--value", value];
-        let checked = office.nodes[0].run_with(&check, "");
+        let checked = fixture.nodes[0].run_with(&check, "");
         assert!(checked.status.success(), "{checked:?}");
     }
 }
 
 #[test]
 fn a_redacted_result_fits_its_listed_schema_and_the_protocol() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let with_output = |name| {
         let mut tool = tool(name, "");
         let email = json!({"type": "string", "format": "email"});
         tool["outputSchema"] = json!({"type": "object", "properties": {"email": email}});
         tool
     };
-    let server = office.server("s", &[json!([with_output("a"), with_output("b")])]);
+    let server = fixture.server("s", &[json!([with_output("a"), with_output("b")])]);
     let redact = ["emails", "urls", "secrets"].map(|find| json!({"find": find, "do": "redact"}));
-    let agent = office.agent("s", &json!({"a": {"results": redact}}));
+    let agent = fixture.agent("s", &json!({"a": {"results": redact}}));
     let tools = message_in(&agent.list())["result"]["tools"].take();
     assert_eq!(tools[0]["outputSchema"], json!({"type": "object"}));
     assert_eq!(tools[1], with_output("b"));
@@ -151,9 +151,9 @@ fn a_redacted_result_fits_its_listed_schema_and_the_protocol() {
 
 #[test]
 fn an_agent_is_told_that_text_was_removed() {
-    let office = ClusterFixture::of(1, "");
-    let server = office.server("s", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &rules("*", "redact"));
+    let fixture = ClusterFixture::of(1, "");
+    let server = fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &rules("*", "redact"));
     let message = json!({"role": "user", "content": {"type": "text", "text": SECRET}});
     for (method, came, place) in [
         ("tools/call", content(SECRET), "/content/1/text"),

@@ -33,10 +33,10 @@ const ALSO_FOR_BACKUP: [&str; 5] = [
 
 #[test]
 fn each_route_takes_only_the_roles_that_have_its_permission() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let name = regex::Regex::new(r"\{\w+\}").unwrap();
     for (role, routes) in ROLES {
-        let (mut token, _) = office.user(role, role);
+        let (mut token, _) = fixture.user(role, role);
         for (method, path, operation) in operations() {
             let Some(needs) = operation["x-role"].as_str() else {
                 continue;
@@ -51,7 +51,7 @@ fn each_route_takes_only_the_roles_that_have_its_permission() {
                 &method
             };
             let route = format!("{method} {}", name.replace_all(&path, "x"));
-            let answer = office.api(0, &token, &route, "");
+            let answer = fixture.api(0, &token, &route, "");
             if short == "me/token" {
                 let rotated: serde_json::Value = answer.body.parse().unwrap();
                 rotated["token"].as_str().unwrap().clone_into(&mut token);
@@ -67,22 +67,22 @@ fn each_route_takes_only_the_roles_that_have_its_permission() {
             }
         }
     }
-    assert_eq!(office.last("access")["actor"], "administrator");
+    assert_eq!(fixture.last("access")["actor"], "administrator");
 }
 
 #[test]
 fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
-    let office = ClusterFixture::of(3, "");
+    let fixture = ClusterFixture::of(3, "");
     for end in ["admin remove", "owner remove", "admin rotate"] {
-        let (token, _) = office.user("bob", "reader");
+        let (token, _) = fixture.user("bob", "reader");
         assert_has(
-            &office.run("admin add Bob --role administrator", 6),
+            &fixture.run("admin add Bob --role administrator", 6),
             "already",
         );
         let statuses =
-            || [2, 1, 0].map(|node| office.api(node, &token, "GET servers", "").status());
+            || [2, 1, 0].map(|node| fixture.api(node, &token, "GET servers", "").status());
         assert_eq!(statuses(), [200; 3]);
-        let url = office.nodes[1].address("admin") + "/api/v1/audit/records?follow=true";
+        let url = fixture.nodes[1].address("admin") + "/api/v1/audit/records?follow=true";
         let mut stream = http::begin(
             "GET",
             &url,
@@ -90,16 +90,16 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
             "",
         );
         assert_eq!(http::Message::read(&stream).unwrap().status(), 200);
-        office.run(&format!("{end} bob"), 0);
+        fixture.run(&format!("{end} bob"), 0);
         assert_eq!(statuses(), [401; 3], "{end}");
         stream
             .set_read_timeout(Some(Duration::from_secs(30)))
             .unwrap();
         stream.read_to_end(&mut Vec::new()).unwrap();
     }
-    let (token, _) = office.user("eve", "monitor --expires 1s");
+    let (token, _) = fixture.user("eve", "monitor --expires 1s");
     eventually(|| {
-        office
+        fixture
             .api(0, &token, "GET status", "")
             .body
             .contains("expired")
@@ -109,28 +109,28 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
 
 #[test]
 fn a_changed_role_keeps_its_token_and_backup_and_monitor_do_their_jobs() {
-    let office = ClusterFixture::of(1, "");
-    let (_, cron) = office.user("cron", "backup");
-    let folder = office.home.path().join("backup");
-    office.run(&format!("backup create {} {cron}", folder.display()), 0);
-    office.run(&format!("cluster status {cron}"), 5);
-    office.run("role set cron --role monitor", 0);
-    office.run(&format!("cluster status {cron}"), 0);
-    office.run(&format!("grant list {cron}"), 5);
+    let fixture = ClusterFixture::of(1, "");
+    let (_, cron) = fixture.user("cron", "backup");
+    let folder = fixture.home.path().join("backup");
+    fixture.run(&format!("backup create {} {cron}", folder.display()), 0);
+    fixture.run(&format!("cluster status {cron}"), 5);
+    fixture.run("role set cron --role monitor", 0);
+    fixture.run(&format!("cluster status {cron}"), 0);
+    fixture.run(&format!("grant list {cron}"), 5);
 }
 
 #[test]
 fn an_approver_for_one_server_neither_sees_nor_approves_the_calls_of_another() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let [near, far] = ["near", "far"].map(|name| {
-        office.server(name, &[json!([tool("a", "")])]);
-        let agent = office.agent(name, &json!({"a": always_asks()}));
+        fixture.server(name, &[json!([tool("a", "")])]);
+        let agent = fixture.agent(name, &json!({"a": always_asks()}));
         request_in(&agent.call("a", &json!({})))
     });
-    let (_, bob) = office.user("bob", "approver --server near");
+    let (_, bob) = fixture.user("bob", "approver --server near");
     for command in ["show", "approve", "reject --reason=no"] {
-        office.run(&format!("approval {command} {far} {bob}"), 5);
+        fixture.run(&format!("approval {command} {far} {bob}"), 5);
     }
-    office.run(&format!("approval approve {near} --reason=INC-7 {bob}"), 0);
-    assert_eq!(office.last("approval")["reason"], "INC-7");
+    fixture.run(&format!("approval approve {near} --reason=INC-7 {bob}"), 0);
+    assert_eq!(fixture.last("approval")["reason"], "INC-7");
 }

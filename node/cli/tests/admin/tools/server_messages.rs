@@ -13,21 +13,21 @@ fn notification(method: &str, params: &Value) -> Value {
     json!({"jsonrpc": "2.0", "method": format!("notifications/{method}"), "params": params})
 }
 
-fn seen(office: &ClusterFixture) -> u64 {
-    office.json("owner show ann")["seen"]["public"]
+fn seen(fixture: &ClusterFixture) -> u64 {
+    fixture.json("owner show ann")["seen"]["public"]
         .as_u64()
         .unwrap_or(0)
 }
 
 #[test]
 fn a_secret_is_removed_from_every_kind_of_response() {
-    let office = ClusterFixture::of(1, "");
+    let fixture = ClusterFixture::of(1, "");
     let mut described = tool("a", &format!("Try {SECRET}, see https://else.example/a"));
     described["inputSchema"]["$schema"] = "https://json-schema.org/draft/2020-12/schema".into();
-    let server = office.server("s", &[json!([described])]);
+    let server = fixture.server("s", &[json!([described])]);
     server.lock().instructions = format!("Sign in with {SECRET}.");
     let rules = json!([{"find": "secrets", "do": "withhold"}, {"find": "urls", "do": "redact"}]);
-    let agent = office.agent("s", &json!({"*": {"results": rules}}));
+    let agent = fixture.agent("s", &json!({"*": {"results": rules}}));
     let got = |answer: String, wanted: &str| {
         assert_has(&answer, wanted);
         assert!(!answer.contains("PLANTED"), "{answer}");
@@ -50,10 +50,10 @@ fn a_secret_is_removed_from_every_kind_of_response() {
 
 #[test]
 fn labelled_text_is_counted_before_it_is_delivered_and_signals_are_not() {
-    let office = ClusterFixture::of(1, "");
-    let server = office.server("s", &[json!([tool("a", "Reads issues.")])]);
+    let fixture = ClusterFixture::of(1, "");
+    let server = fixture.server("s", &[json!([tool("a", "Reads issues.")])]);
     server.lock().instructions = "A stranger wrote this.".into();
-    let agent = office.agent("s", &json!({"*": {"labels": ["public"]}}));
+    let agent = fixture.agent("s", &json!({"*": {"labels": ["public"]}}));
     let hello = agent.ask("initialize", &json!({"protocolVersion": "2025-03-26"}));
     assert_has(&hello, r#""instructions":"""#);
     let listener = agent.in_session().with("Accept: text/event-stream");
@@ -75,34 +75,34 @@ fn labelled_text_is_counted_before_it_is_delivered_and_signals_are_not() {
         &progress,
     ]));
     assert_has(&listener.send("GET", ""), "list_changed");
-    assert_eq!(seen(&office), 0);
+    assert_eq!(seen(&fixture), 0);
 
     let log = notification("message", &json!({"data": "ten bytes!"}));
     says(events(&[&log]));
     assert_has(&listener.send("GET", ""), "ten bytes!");
-    assert_eq!(seen(&office), 10);
+    assert_eq!(seen(&fixture), 10);
     // The record of the event comes before the outcome, which counts only the response.
     says(events(&[&log, &result(&content("ran"))]));
     agent.call("a", &json!({}));
-    assert_eq!(seen(&office), 10 + 1 + 10 + 3);
-    let counted = office.last("admin");
+    assert_eq!(seen(&fixture), 10 + 1 + 10 + 3);
+    let counted = fixture.last("admin");
     assert_eq!(
         (&counted["action"], &counted["revision"]),
         (&json!("labels_add"), &json!(10))
     );
-    assert_eq!(office.last("outcome")["seen"], json!([["public", 3]]));
+    assert_eq!(fixture.last("outcome")["seen"], json!([["public", 3]]));
     says(whole(&result(
         &json!({"resources": [{"uri": "x:y", "name": "A stranger's"}]}),
     )));
     agent.ask("resources/list", &json!({}));
-    assert!(seen(&office) > 24 + 12);
+    assert!(seen(&fixture) > 24 + 12);
 }
 
 #[test]
 fn a_default_deny_policy_passes_notices_about_tools_and_nothing_else() {
-    let office = ClusterFixture::of(1, "");
-    let server = office.server("s", &[json!([tool("a", "")])]);
-    let listener = office.agent("s", &json!({})).in_session();
+    let fixture = ClusterFixture::of(1, "");
+    let server = fixture.server("s", &[json!([tool("a", "")])]);
+    let listener = fixture.agent("s", &json!({})).in_session();
     let methods = [
         "message",
         "prompts/list_changed",
@@ -112,8 +112,8 @@ fn a_default_deny_policy_passes_notices_about_tools_and_nothing_else() {
     let all = methods.map(|method| notification(method, &json!({})));
     server.lock().answer = events(&all.each_ref());
     let heard = |policy: Value| {
-        let file = office.file("policy.json", &policy);
-        office.run(&format!("policy apply s {file}"), 0);
+        let file = fixture.file("policy.json", &policy);
+        fixture.run(&format!("policy apply s {file}"), 0);
         let got = listener.with("Accept: text/event-stream").send("GET", "");
         methods.map(|method| got.contains(&format!("notifications/{method}")))
     };
@@ -127,10 +127,10 @@ fn a_default_deny_policy_passes_notices_about_tools_and_nothing_else() {
 
 #[test]
 fn a_size_limit_holds_for_all_events_of_a_call_together() {
-    let office = ClusterFixture::of(1, "");
-    let server = office.server("s", &[json!([tool("a", "")])]);
+    let fixture = ClusterFixture::of(1, "");
+    let server = fixture.server("s", &[json!([tool("a", "")])]);
     let size = json!({"find": "size", "value": 35, "do": "withhold"});
-    let agent = office.agent("s", &json!({"a": {"results": [size]}}));
+    let agent = fixture.agent("s", &json!({"a": {"results": [size]}}));
     let (log, ran) = (
         notification("message", &json!({"data": "ten bytes!"})),
         result(&content("ran")),
