@@ -233,7 +233,7 @@ impl State {
             Row::Vault => encoded(self.vault.as_ref()),
             Row::Destination(name) => encoded(self.destinations.get(name)),
             Row::LegalHold(name) => encoded(self.legal_holds.get(name)),
-            Row::Setting(_) => self.settings.value(row),
+            Row::Capture | Row::Setting(_) => self.settings.value(row),
             Row::Parts(grant) => encoded(self.parts.rows.get(grant)),
             Row::Shadow(name) => encoded(self.shadows.get(name)),
             Row::Sender(row) => encoded(self.senders.get(*row).as_ref()),

@@ -524,10 +524,12 @@ pub(crate) struct AppliedSequences {
     pub(crate) mask: u64,
 }
 
-/// Identifies one row.
+/// Identifies one row. New variants go at the end: an entry's writes are hashed in this order, and
+/// the audit log records that hash.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Row {
     Baseline,
+    Capture,
     Census,
     Cluster,
     Counted(GrantId),
@@ -557,7 +559,7 @@ pub(crate) enum Row {
     Vault,
     Destination(String),
     LegalHold(String),
-    /// By the only byte of its key, which `settings` assigns.
+    /// Any setting but `Capture`, by the only byte of its key, which `settings` assigns.
     Setting(u8),
     Parts(GrantId),
     Shadow(String),
@@ -619,6 +621,7 @@ pub(crate) const PAYLOAD_FILE: u8 = b'z';
 pub(crate) const DESTINATION: u8 = b'U';
 pub(crate) const LEGAL_HOLD: u8 = b'W';
 pub(crate) const PARTS: u8 = b'Y';
+pub(crate) const CAPTURE: u8 = b'Z';
 pub(crate) const SHADOW: u8 = b'0';
 pub(crate) const SENDER: u8 = b'1';
 pub(crate) const ANNOTATIONS: u8 = b'2';
@@ -632,6 +635,7 @@ impl Row {
     pub(crate) fn key(&self) -> Vec<u8> {
         match self {
             Self::Baseline => joined(BASELINE, &[]),
+            Self::Capture => joined(CAPTURE, &[]),
             Self::Census => joined(CENSUS, &[]),
             Self::Cluster => joined(CLUSTER, &[]),
             Self::Counted(id) => joined(COUNTED, &id.0),
@@ -700,3 +704,6 @@ fn joined(prefix: u8, rest: &[u8]) -> Vec<u8> {
     key.extend_from_slice(rest);
     key
 }
+
+#[cfg(test)]
+mod tests;

@@ -16,12 +16,11 @@ use crate::cluster::genesis::too_large;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{CaptureSetting, Command, ExportCommand};
 use crate::effects::CommandResult;
-use crate::rows::Row;
+use crate::rows::{CAPTURE, Row};
 use crate::{GATEWAY_ACTOR, State, limits};
 
-// The key of each row. It must differ from the prefixes in `rows`.
+// The key of each further row. It must differ from the prefixes in `rows`.
 const RETENTION: u8 = b'X';
-const CAPTURE: u8 = b'Z';
 
 /// Each setting is `None` until it is changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,10 +46,10 @@ pub(crate) enum SettingRow {
 
 impl From<SettingRow> for Row {
     fn from(row: SettingRow) -> Self {
-        Self::Setting(match row {
-            SettingRow::Capture => CAPTURE,
-            SettingRow::Retention => RETENTION,
-        })
+        match row {
+            SettingRow::Capture => Self::Capture,
+            SettingRow::Retention => Self::Setting(RETENTION),
+        }
     }
 }
 

@@ -104,7 +104,7 @@ const fn kind(row: &Row) -> RowKind {
         Row::Tools(ToolRow::Sums(_)) => RowKind::Sums,
         Row::Tools(ToolRow::Staff(_) | ToolRow::RoleTerms(_)) => RowKind::Role,
         Row::Console(ConsoleRow::Control) => RowKind::ChangeControl,
-        Row::Setting(_) => RowKind::Setting,
+        Row::Capture | Row::Setting(_) => RowKind::Setting,
         Row::Parts(_) => RowKind::Grant,
         Row::Destination(_) => RowKind::Destination,
         Row::LegalHold(_) => RowKind::LegalHold,

@@ -64,7 +64,7 @@ pub(crate) struct FormerText {
     pub(crate) replaced: Micros,
 }
 
-/// Identifies one row.
+/// Identifies one row. New variants go at the end, as in [`super::Row`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ConsoleRow {
     Change(String),

@@ -80,7 +80,7 @@ pub struct RenewalLease {
     pub failed: bool,
 }
 
-/// Identifies one row.
+/// Identifies one row. New variants go at the end, as in [`super::Row`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum OAuthRow {
     Code(SignInId),

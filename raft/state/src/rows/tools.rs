@@ -125,7 +125,7 @@ pub(crate) struct RoleTerms {
     pub(crate) is_from_sso: bool,
 }
 
-/// Identifies one row.
+/// Identifies one row. New variants go at the end, as in [`super::Row`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ToolRow {
     Inventory(ServerId),
