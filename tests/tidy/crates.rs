@@ -7,7 +7,7 @@ use crate::tree::{self, File};
 
 /// The shipped crates and their allowed dependencies, without the prefix `tollbook-`. Each crate
 /// boundary hides something on purpose, so a new edge is a design change.
-const EDGES: [(&str, &str); 20] = [
+const EDGES: [(&str, &str); 21] = [
     (
         "admin",
         "api audit authoring base clients control evidence export gate identity \
@@ -30,10 +30,11 @@ const EDGES: [(&str, &str); 20] = [
     ("evidence", "audit mcp policy state"),
     ("export", "audit base state upstream"),
     ("gate", "audit base export mcp policy raft state upstream"),
+    ("goregex", ""),
     ("identity", "base control gate raft state upstream"),
     ("load", "base gate mcp upstream"),
     ("mcp", "policy"),
-    ("policy", ""),
+    ("policy", "goregex"),
     ("raft", "audit state storage"),
     ("state", "audit"),
     ("storage", "audit"),
@@ -83,7 +84,7 @@ const HEAVY: [(&str, &[&str]); 12] = [
     ("oauth2", &["tollbook-identity"]),
     ("openraft", &["tollbook-raft"]),
     ("quinn", &["tollbook-raft"]),
-    ("regex-automata", &["tollbook-policy"]),
+    ("regex-automata", &["tollbook-goregex", "tollbook-policy"]),
     ("rocksdb", &["tollbook-storage"]),
     ("simd-json", &["tollbook-mcp"]),
 ];

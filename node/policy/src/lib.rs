@@ -22,7 +22,6 @@ mod digest;
 mod explain;
 mod finding;
 mod fold;
-pub mod goregex;
 pub mod json;
 mod known;
 mod layout;
@@ -41,6 +40,8 @@ mod subschemas;
 mod trace;
 mod trusted_fields;
 mod verdict;
+
+pub use tollbook_goregex as goregex;
 
 pub use self::audit::{AuditLevel, Capture, CaptureRule};
 pub use self::auto_lock::{AutoLock, DenialWindows, LockTrigger};

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 
 use regex_syntax::hir::{Capture, Class, Hir, HirKind, Look, Repetition};
 
-use crate::goregex::cursor::PatternCursor;
-use crate::goregex::set::{RUNE_MAX, RuneSet};
+use crate::cursor::PatternCursor;
+use crate::set::{RUNE_MAX, RuneSet};
 
 /// The deepest nesting of groups. The parser and the regex libraries recurse that far.
 const GROUP_DEPTH_MAX: usize = 64;

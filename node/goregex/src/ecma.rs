@@ -19,7 +19,7 @@ use super::{Compiler, parse, vm};
 
 /// A compiled pattern of a schema.
 #[derive(Debug)]
-pub(crate) struct SchemaPattern(PatternForm);
+pub struct SchemaPattern(PatternForm);
 
 #[derive(Debug)]
 enum PatternForm {
@@ -32,7 +32,7 @@ enum PatternForm {
 impl Compiler {
     /// Compiles a schema's pattern. Returns `None` if it has a back-reference, is too large, or is
     /// invalid. A pattern that is valid only in Go, such as `(?i)a` or `\Aa\z`, has Go's meaning.
-    pub(crate) fn schema_pattern(&mut self, pattern: &str) -> Option<SchemaPattern> {
+    pub fn schema_pattern(&mut self, pattern: &str) -> Option<SchemaPattern> {
         if pattern.len() > self.limits.pattern_bytes_max {
             return None;
         }
@@ -65,7 +65,7 @@ impl Compiler {
 
 impl SchemaPattern {
     /// Whether the pattern matches anywhere in the text. `None` if `steps` runs out.
-    pub(crate) fn is_match(&self, text: &str, steps: &mut usize) -> Option<bool> {
+    pub fn is_match(&self, text: &str, steps: &mut usize) -> Option<bool> {
         let (lookarounds, whole) = match &self.0 {
             PatternForm::Table(engine) => return engine.search(text),
             PatternForm::Passes(lookarounds, whole) => (lookarounds, whole),

@@ -23,42 +23,42 @@ const ANYTHING: [char; 6] = ['a', ' ', ';', '/', '\'', 'é'];
 
 /// The syntax tree of a pattern.
 #[derive(Debug)]
-pub(crate) struct ParsedPattern(Hir);
+pub struct ParsedPattern(Hir);
 
 /// A position in a pattern that matches a character class, once or repeatedly.
 #[derive(Clone, Debug)]
-pub(crate) struct Hole<'s> {
+pub struct Hole<'s> {
     /// An example of the text before the hole.
-    pub(crate) before: String,
+    pub before: String,
     /// An example of the text after the hole.
-    pub(crate) after: String,
+    pub after: String,
     /// Whether the hole can take more than one character.
-    pub(crate) repeats: bool,
+    pub repeats: bool,
     /// The minimum number of characters.
-    pub(crate) least: u32,
+    pub least: u32,
     class: &'s Class,
 }
 
 impl Hole<'_> {
     /// Whether every character of the text is in the class.
-    pub(crate) fn holds(&self, text: &str) -> bool {
+    pub fn holds(&self, text: &str) -> bool {
         text.chars().all(|c| has(self.class, c))
     }
 
     /// Whether the class is `.` or nearly as wide.
-    pub(crate) fn is_anything(&self) -> bool {
+    pub fn is_anything(&self) -> bool {
         ANYTHING.iter().all(|c| has(self.class, *c))
     }
 
     /// A complete example, with `text` in the hole.
-    pub(crate) fn filled(&self, text: &str) -> String {
+    pub fn filled(&self, text: &str) -> String {
         [&*self.before, text, &*self.after].concat()
     }
 }
 
 impl ParsedPattern {
     /// Parses a pattern; `None` if it is invalid.
-    pub(crate) fn of(pattern: &str) -> Option<Self> {
+    pub fn of(pattern: &str) -> Option<Self> {
         let limits = PatternLimits::default();
         if pattern.len() > limits.pattern_bytes_max {
             return None;
@@ -68,23 +68,23 @@ impl ParsedPattern {
     }
 
     /// Whether every match begins where the text does.
-    pub(crate) fn is_anchored_start(&self) -> bool {
+    pub fn is_anchored_start(&self) -> bool {
         self.0.properties().look_set_prefix().contains(Look::Start)
     }
 
     /// Whether every match ends where the text does.
-    pub(crate) fn is_anchored_end(&self) -> bool {
+    pub fn is_anchored_end(&self) -> bool {
         self.0.properties().look_set_suffix().contains(Look::End)
     }
 
     /// Up to `most` short examples, one for each alternative in the pattern.
-    pub(crate) fn examples(&self, most: usize) -> Vec<String> {
+    pub fn examples(&self, most: usize) -> Vec<String> {
         examples(&self.0, most)
     }
 
     /// Every text that the pattern matches, ignoring assertions and an open tail such as `.*`.
     /// `None` if there are more than `most`, or they cannot be enumerated.
-    pub(crate) fn beginnings(&self, most: usize) -> Option<Vec<String>> {
+    pub fn beginnings(&self, most: usize) -> Option<Vec<String>> {
         let HirKind::Concat(parts) = self.0.kind() else {
             return language(&self.0, most);
         };
@@ -99,7 +99,7 @@ impl ParsedPattern {
     }
 
     /// Up to `most` positions that match a character class.
-    pub(crate) fn holes(&self, most: usize) -> Vec<Hole<'_>> {
+    pub fn holes(&self, most: usize) -> Vec<Hole<'_>> {
         holes(&self.0, most)
     }
 }

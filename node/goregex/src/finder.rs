@@ -13,7 +13,7 @@ use super::{Compiler, GoRegex, GoRegexError, engine, parse, vm};
 
 /// A compiled pattern that also reports match positions.
 #[derive(Debug)]
-pub(crate) struct Finder {
+pub struct Finder {
     regex: GoRegex,
     nfa: NFA,
     memory: Pool<SearchMemory>,
@@ -21,7 +21,7 @@ pub(crate) struct Finder {
 
 /// A search has used up its steps.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OutOfSteps;
+pub struct OutOfSteps;
 
 #[derive(Debug, Default)]
 struct SearchMemory {
@@ -35,7 +35,7 @@ struct SearchMemory {
 }
 
 impl Compiler {
-    pub(crate) fn finder(&mut self, pattern: &str) -> Result<Finder, GoRegexError> {
+    pub fn finder(&mut self, pattern: &str) -> Result<Finder, GoRegexError> {
         let regex = self.compile(pattern)?;
         let hir = parse::parse(pattern, &self.limits, &mut self.library)?;
         let nfa = engine::nfa(&hir, &self.limits, &mut self.automaton_bytes)?;
@@ -49,7 +49,7 @@ impl Compiler {
 
 impl Finder {
     /// Whether the pattern matches anywhere. An empty match counts.
-    pub(crate) fn is_match(&self, text: &str, steps: &mut usize) -> Result<bool, OutOfSteps> {
+    pub fn is_match(&self, text: &str, steps: &mut usize) -> Result<bool, OutOfSteps> {
         if self.regex.has_dfa() {
             return self.regex.is_match(text).ok_or(OutOfSteps);
         }
@@ -59,7 +59,7 @@ impl Finder {
     }
 
     /// Calls `show` for each non-empty match, from left to right.
-    pub(crate) fn each(
+    pub fn each(
         &self,
         text: &str,
         steps: &mut usize,

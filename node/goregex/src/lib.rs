@@ -11,6 +11,9 @@
 //!
 //! No engine backtracks: search time is linear in the text, at worst multiplied by the pattern's
 //! number of states. A search gives up after [`SEARCH_STEPS_MAX`].
+#![no_std]
+
+extern crate alloc;
 
 mod class;
 mod cursor;
@@ -33,11 +36,11 @@ use alloc::string::String;
 use core::fmt;
 
 use self::class::Library;
-pub(crate) use self::ecma::SchemaPattern;
+pub use self::ecma::SchemaPattern;
 use self::engine::RegexEngine;
 pub use self::error::{GoRegexError, GoRegexErrorKind};
-pub(crate) use self::finder::Finder;
-pub(crate) use self::shape::{Hole, ParsedPattern};
+pub use self::finder::{Finder, OutOfSteps};
+pub use self::shape::{Hole, ParsedPattern};
 
 /// The Unicode version of `\p{…}` and of case folding.
 pub const UNICODE_VERSION: &str = "17.0.0";

@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use tollbook_policy::goregex::{self, Compiler, GoRegex, GoRegexErrorKind as Kind, PatternLimits};
+use tollbook_goregex::{
+    self as goregex, Compiler, GoRegex, GoRegexErrorKind as Kind, PatternLimits,
+};
 
 const VECTORS: &str = include_str!("data/go-vectors.jsonl");
 const RANDOM: &str = include_str!("data/go-random.jsonl");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use tollbook_policy::goregex::{GoRegex, PatternLimits};
+use tollbook_goregex::{GoRegex, PatternLimits};
 
 /// Characters with and without case variants, word and non-word, one to three bytes long.
 const LETTERS: [char; 12] = [

@@ -19,10 +19,10 @@ use super::unicode::{self, AsciiClass, Folds, UnicodeTables};
 use super::vm::{self, Threads};
 use super::{PatternLimits, parse};
 
-const VECTORS: &str = include_str!("../../tests/data/go-vectors.jsonl");
-const RANDOM: &str = include_str!("../../tests/data/go-random.jsonl");
-const DIFFERENCES: &str = include_str!("../../tests/data/unicode-differences.txt");
-const CLASSES: &str = include_str!("../../tests/data/go-classes.txt");
+const VECTORS: &str = include_str!("../tests/data/go-vectors.jsonl");
+const RANDOM: &str = include_str!("../tests/data/go-random.jsonl");
+const DIFFERENCES: &str = include_str!("../tests/data/unicode-differences.txt");
+const CLASSES: &str = include_str!("../tests/data/go-classes.txt");
 
 fn fnv(sum: u64, set: &RuneSet) -> u64 {
     set.ranges().iter().fold(sum, |sum, (lo, hi)| {
