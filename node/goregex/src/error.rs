@@ -13,7 +13,6 @@ pub struct GoRegexError {
 
 /// Why a pattern was rejected: by Go's own rules, or by one of our additional limits.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum GoRegexErrorKind {
     /// `(?P<a-b>x)`: a group name with characters other than letters, digits and `_`.
     #[error("a group's name needs ASCII letters, digits and `_`, and a `>` after it")]
