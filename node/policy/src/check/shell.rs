@@ -1,0 +1,120 @@
+//! Validates the `value` of a `shell` condition.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+
+use tollbook_shell::{ShellRule, Synopsis, is_variable_name};
+
+use super::fields::{Checker, quoted};
+use crate::finding::code;
+use crate::goregex::GoRegex;
+use crate::json::{Kind, Value};
+use crate::model::{Operator, Predicate};
+use crate::parsed::shell::ShellCondition;
+use crate::place::Directories;
+
+impl<'d> Checker<'d> {
+    /// Invalid entries are reported and left out. A policy with an error does not load.
+    pub(super) fn shell(&mut self, value: Value<'d>) -> Option<ShellCondition> {
+        let what = "the `value` of a shell condition";
+        let known = [
+            "commands",
+            "read",
+            "write",
+            "exclude",
+            "read_only",
+            "variables",
+            "patterns",
+        ];
+        let [
+            commands,
+            read,
+            write,
+            exclude,
+            read_only,
+            variables,
+            patterns,
+        ] = self.fields(value, what, known)?;
+        match commands {
+            Some(list) if list.kind() == Kind::Array => drop(self.filled_list(list, "`commands`")),
+            Some(_) => {}
+            None => self.missing(value, what, "commands"),
+        }
+        let patterns = patterns
+            .map(|it| self.shell_patterns(it))
+            .unwrap_or_default();
+        let mut rule = ShellRule::default();
+        self.shell_entries(commands, "`commands`", |text| {
+            rule.commands
+                .push(Synopsis::parse(text, &|name| patterns.contains_key(name))?);
+            Ok(())
+        });
+        self.shell_entries(exclude, "`exclude`", |text| Ok(rule.exclude.add(text)?));
+        self.shell_entries(read_only, "`read_only`", |text| {
+            Ok(rule.read_only.add(text)?)
+        });
+        self.shell_entries(variables, "`variables`", |text| {
+            if !is_variable_name(text) {
+                return Err("write a name such as `CI`, without a value".into());
+            }
+            rule.variables.insert(text.into());
+            Ok(())
+        });
+        Some(ShellCondition {
+            rule,
+            read: read.and_then(|list| self.shell_directories(list, "`read`")),
+            write: write.and_then(|list| self.shell_directories(list, "`write`")),
+            patterns: patterns
+                .into_iter()
+                .map(|(name, it)| Some((name, it?)))
+                .collect::<Option<_>>()?,
+        })
+    }
+
+    fn shell_entries(
+        &mut self,
+        list: Option<Value<'d>>,
+        what: &str,
+        mut add: impl FnMut(&str) -> Result<(), String>,
+    ) {
+        let entry = format!("an entry of {what}");
+        for element in list.map(|list| self.list(list, what)).unwrap_or_default() {
+            if let Some(text) = self.text(element, &entry)
+                && let Err(fault) = add(&text)
+            {
+                let message = format!("{} is not valid in {what}: {fault}", quoted(&text));
+                self.findings.error(code::VALUE, element, message);
+            }
+        }
+    }
+
+    fn shell_directories(&mut self, list: Value<'d>, what: &str) -> Option<Directories> {
+        if self.list(list, what).is_empty() {
+            return None;
+        }
+        let Predicate::PathIn(directories) = self.directories(Operator::PathIn, list)? else {
+            return None;
+        };
+        Some(directories)
+    }
+
+    /// The patterns by name. An invalid one has been reported, and is `None`.
+    fn shell_patterns(&mut self, object: Value<'d>) -> BTreeMap<String, Option<Arc<GoRegex>>> {
+        if object.kind() != Kind::Object {
+            self.wrong_type(object, "`patterns`", "an object");
+        }
+        let mut compile = |pattern| {
+            self.text(pattern, "a pattern")?;
+            let Predicate::Matches(regex) = self.regex(Operator::Regex, pattern)? else {
+                return None;
+            };
+            Some(regex)
+        };
+        let entries = object.entries();
+        entries
+            .map(|(name, it)| (name.as_str().unwrap_or_default().into(), compile(it)))
+            .collect()
+    }
+}

@@ -1,0 +1,85 @@
+//! The `shell` operator: finds the command in an argument, and matches its paths and patterns.
+
+use alloc::borrow::Cow;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+
+use tollbook_shell::{PathAccess, ShellMatchers, ShellRule, ShellStart};
+
+use super::Objection;
+use crate::fold::folded;
+use crate::goregex::GoRegex;
+use crate::json::{Kind, Value};
+use crate::path::{Found, PathStep, read_step};
+use crate::place::Directories;
+
+#[derive(Debug)]
+pub(crate) struct ShellCondition {
+    pub(crate) rule: ShellRule,
+    pub(crate) read: Option<Directories>,
+    pub(crate) write: Option<Directories>,
+    pub(crate) patterns: BTreeMap<String, Arc<GoRegex>>,
+}
+
+impl ShellCondition {
+    /// Checks a command, or an object with the fields `command`, `cwd` and `workspace`.
+    pub(crate) fn check(&self, value: Value<'_>) -> Result<(), Objection> {
+        if value.kind() != Kind::Object {
+            let command = value.as_str().ok_or_else(|| not_a_string("command"))?;
+            return self.check_from(&command, Some("."), Some("."));
+        }
+        let command = field(value, "command")?.ok_or_else(|| not_a_string("command"))?;
+        let cwd = field(value, "cwd")?.filter(|path| is_resolved(path));
+        let workspace = field(value, "workspace")?.filter(|path| is_resolved(path));
+        self.check_from(&command, cwd.as_deref(), workspace.as_deref())
+    }
+
+    fn check_from(
+        &self,
+        command: &str,
+        cwd: Option<&str>,
+        workspace: Option<&str>,
+    ) -> Result<(), Objection> {
+        let start = ShellStart { cwd, workspace };
+        tollbook_shell::check(command, start, &self.rule, self).map_err(|objection| Objection {
+            is_indeterminate: objection.is_indeterminate,
+            message: objection.message,
+        })
+    }
+}
+
+impl ShellMatchers for ShellCondition {
+    fn allows(&self, access: PathAccess, path: &str) -> bool {
+        let is_in = |list: &Option<Directories>| list.as_ref().is_some_and(|it| it.have(path));
+        (access == PathAccess::Read && is_in(&self.read)) || is_in(&self.write)
+    }
+
+    fn matches(&self, pattern: &str, text: &str) -> Option<bool> {
+        self.patterns.get(pattern)?.is_match(text)
+    }
+}
+
+fn is_resolved(path: &str) -> bool {
+    path.starts_with('/') && !path.split('/').any(|name| name == "..")
+}
+
+fn field<'d>(object: Value<'d>, name: &str) -> Result<Option<Cow<'d, str>>, Objection> {
+    let step = PathStep::Key {
+        exact: name.into(),
+        folded: folded(name).into(),
+    };
+    match read_step(object, &step) {
+        Found::Absent => Ok(None),
+        Found::Indeterminate => Err(not_a_string(name)),
+        Found::Value(value) => value.as_str().map(Some).ok_or_else(|| not_a_string(name)),
+    }
+}
+
+fn not_a_string(name: &str) -> Objection {
+    Objection {
+        is_indeterminate: true,
+        message: format!("`{name}` must be exactly one string"),
+    }
+}

@@ -1,0 +1,32 @@
+//! Checks a shell command line against a rule: which programs it runs, with which flags, and which
+//! paths it names. The crate is pure, and knows neither JSON nor policies.
+//!
+//! `syntax` reads the part of the language on which bash, dash and zsh agree. `walk` visits every
+//! simple command with the directories in which it may run, `binding` matches its arguments to a
+//! [`Synopsis`], and `paths` checks the paths among them.
+//!
+//! Audits repeat old decisions, so no verdict may change in a later release. The corpus in
+//! `node/policy/tests/corpus/shell.txt` records them.
+#![no_std]
+
+extern crate alloc;
+
+mod binding;
+mod builtins;
+mod invocation;
+pub mod limits;
+mod names;
+mod objection;
+mod paths;
+mod rule;
+mod synopsis;
+mod syntax;
+mod walk;
+mod word;
+
+pub use self::names::NameList;
+pub use self::objection::ShellObjection;
+pub use self::rule::{PathAccess, ShellMatchers, ShellRule, ShellStart};
+pub use self::synopsis::Synopsis;
+pub use self::walk::check;
+pub use self::word::is_variable_name;
