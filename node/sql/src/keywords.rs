@@ -38,7 +38,7 @@ pub(crate) fn keyword(word: &str, dialect: SqlDialect) -> Keyword {
 }
 
 /// Whether the keyword gives a statement its structure. The parser takes any keyword for a name if
-/// nothing else fits, as in `SELECT 1 and FROM t`, but the databases do not.
+/// nothing else fits, as in `SELECT 1 collate FROM t`, but the databases do not.
 pub(crate) fn is_reserved(keyword: Keyword) -> bool {
     is_one_of! { keyword;
         AND AS CASE DISTINCT ELSE EXCEPT FOR FROM GROUP HAVING IN INTERSECT INTO JOIN
@@ -62,22 +62,18 @@ fn is_specific(keyword: Keyword, dialect: SqlDialect) -> bool {
         TIMESTAMP TRAILING TRIM UNKNOWN WITHIN YEAR
     };
     match dialect {
-        SqlDialect::Postgres => {
-            is_standard
-                || is_one_of! { keyword;
-                    ARRAY AT BERNOULLI CONFLICT CONSTRAINT CUBE DO FILTER FULL GROUPING GROUPS ILIKE
-                    MATCHED MATERIALIZED MERGE NOTHING NOTNULL ORDINALITY OVERLAPS OVERLAY PLACING
-                    REPEATABLE SETS SIMILAR SYSTEM TABLESAMPLE TO VARYING WITHOUT ZONE
-                }
-        }
-        SqlDialect::MySql => {
-            is_standard
-                || is_one_of! { keyword;
-                    AGAINST BINARY BOOLEAN COLUMNS CONVERT DUPLICATE EMPTY ERROR FORCE IGNORE INDEX
-                    INTEGER JSON_TABLE KEY LANGUAGE MATCH MEMBER MICROSECOND MODE ORDINALITY PATH QUARTER
-                    REGEXP RLIKE SEPARATOR SIGNED STRAIGHT_JOIN SUBSTR UNSIGNED USE WEEK XOR
-                }
-        }
+        SqlDialect::Postgres | SqlDialect::MySql if is_standard => true,
+        SqlDialect::Postgres => is_one_of! { keyword;
+            ARRAY AT BERNOULLI CONFLICT CONSTRAINT CUBE DO FILTER FULL GROUPING GROUPS ILIKE MATCHED
+            MATERIALIZED MERGE NOTHING NOTNULL ORDINALITY OVERLAPS OVERLAY PLACING REPEATABLE SETS
+            SIMILAR SYSTEM TABLESAMPLE TO VARYING WITHOUT ZONE
+        },
+        SqlDialect::MySql => is_one_of! { keyword;
+            AGAINST BINARY BOOLEAN COLUMNS CONVERT DUPLICATE EMPTY ERROR FORCE IGNORE INDEX INTEGER
+            JSON_TABLE KEY LANGUAGE MATCH MEMBER MICROSECOND MODE ORDINALITY PATH QUARTER REGEXP
+            RLIKE SEPARATOR SIGNED SQL_CALC_FOUND_ROWS SQL_NO_CACHE STRAIGHT_JOIN SUBSTR UNSIGNED
+            USE WEEK XOR
+        },
         SqlDialect::Sqlite => is_one_of! { keyword;
             ABORT CONFLICT DO FAIL FILTER FULL GROUPS IGNORE INDEXED MATERIALIZED NOTHING NOTNULL
             REPLACE ROLLBACK

@@ -13,7 +13,7 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
 use crate::dialect::SqlDialect::{self, MySql, Postgres, Sqlite};
-use crate::keywords::is_reserved;
+use crate::keywords::{is_reserved, keyword_of};
 use crate::lexer::unexpected;
 use crate::limits;
 use crate::objection::SqlObjection;
@@ -94,7 +94,11 @@ impl Dialect for SqlGrammar {
             self.is_exhausted.set(true);
             return Some(Err(ParserError::RecursionLimitExceeded));
         }
-        None
+        // The parser would read the subquery `TABLE "a"` as a literal of the type `TABLE`.
+        let first = parser.peek_token_ref();
+        let keyword = keyword_of(&first.token);
+        (is_reserved(keyword) && !matches!(keyword, Keyword::CASE | Keyword::NOT))
+            .then(|| parser.expected_ref("an expression", first))
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {

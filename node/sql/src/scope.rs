@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 
-use sqlparser::ast::With;
+use sqlparser::ast::{Query, SetExpr};
 
 use crate::dialect::SqlDialect;
 use crate::names::fold;
@@ -12,43 +12,62 @@ use crate::names::fold;
 pub(crate) struct QueryScope {
     /// Each CTE's position in the `WITH` clause.
     ctes: BTreeMap<String, usize>,
-    /// How many CTEs, from the first, can be referred to at the node being visited.
-    visible: usize,
+    cte_count: usize,
+    is_recursive: bool,
+    /// Whether the query has the form `(body) ORDER BY …`, whose clauses see the body's aliases.
+    is_wrapper: bool,
+    /// How many direct subqueries have been visited. The CTEs come first, and then the body.
+    subqueries: usize,
     /// The functions in `FROM` that may return a scalar, by alias, each with its declared column.
     scalars: BTreeMap<String, Option<String>>,
     /// Every `alias.name` in the query and its subqueries.
     references: BTreeSet<(String, String)>,
 }
 
-impl QueryScope {
-    pub(crate) fn new(with: Option<&With>, dialect: SqlDialect) -> Self {
-        let Some(with) = with else {
-            return Self::default();
+/// Whether the name certainly means a CTE, in the last of these nested queries.
+pub(crate) fn is_cte(scopes: &[QueryScope], name: &str, dialect: SqlDialect) -> bool {
+    for scope in scopes.iter().rev() {
+        let visible = match (dialect, scope.is_recursive) {
+            (SqlDialect::Sqlite, _) | (SqlDialect::Postgres, true) => scope.cte_count,
+            (SqlDialect::MySql, true) => scope.subqueries + 1,
+            (SqlDialect::Postgres | SqlDialect::MySql, false) => scope.subqueries,
         };
-        let names = with.cte_tables.iter().map(|cte| &cte.alias.name);
+        if scope
+            .ctes
+            .get(name)
+            .is_some_and(|position| *position < visible)
+        {
+            return true;
+        }
+        // Within a CTE, MariaDB can miss those of an outer `WITH`, and read a table instead.
+        if dialect == SqlDialect::MySql && scope.subqueries < scope.cte_count {
+            return false;
+        }
+    }
+    false
+}
+
+impl QueryScope {
+    pub(crate) fn new(query: &Query, dialect: SqlDialect) -> Self {
+        let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
+        let names = ctes.map(|cte| &cte.alias.name);
         Self {
+            cte_count: names.clone().count(),
             ctes: names
                 .map(|name| fold(&name.value, name.quote_style, dialect))
                 .zip(0..)
                 .collect(),
-            visible: match (dialect, with.recursive) {
-                (SqlDialect::Sqlite, _) | (SqlDialect::Postgres, true) => with.cte_tables.len(),
-                (SqlDialect::MySql, true) => 1,
-                (SqlDialect::Postgres | SqlDialect::MySql, false) => 0,
-            },
+            is_recursive: query.with.as_ref().is_some_and(|with| with.recursive),
+            is_wrapper: matches!(*query.body, SetExpr::Query(_)),
             ..Self::default()
         }
     }
 
-    pub(crate) fn has_cte(&self, name: &str) -> bool {
-        self.ctes
-            .get(name)
-            .is_some_and(|position| *position < self.visible)
-    }
-
-    /// A query's first subqueries are its CTEs, in order, so each one makes another name visible.
     pub(crate) fn finish_subquery(&mut self, subquery: Self) {
-        self.visible += 1;
+        if self.is_wrapper && self.subqueries == self.cte_count {
+            self.scalars = subquery.scalars;
+        }
+        self.subqueries += 1;
         self.references.extend(subquery.references);
     }
 

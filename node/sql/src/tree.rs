@@ -19,7 +19,7 @@ use crate::lexer::unexpected;
 use crate::names::fold;
 use crate::objection::SqlObjection;
 use crate::rule::{SqlRule, SqlStatementKind as Kind};
-use crate::scope::QueryScope;
+use crate::scope::{QueryScope, is_cte};
 
 /// The functions that Postgres calls without parentheses, even in `FROM`.
 const VALUE_FUNCTIONS: [&str; 12] = [
@@ -70,8 +70,7 @@ impl Visitor for SqlVisitor<'_> {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
-        self.scopes
-            .push(QueryScope::new(query.with.as_ref(), self.rule.dialect));
+        self.scopes.push(QueryScope::new(query, self.rule.dialect));
         self.step(|this| this.query(query))
     }
 
@@ -293,7 +292,7 @@ impl SqlVisitor<'_> {
             _ => {}
         }
         match &*self.name(name)? {
-            [only] if self.scopes.iter().any(|scope| scope.has_cte(only)) => Ok(()),
+            [only] if is_cte(&self.scopes, only, self.rule.dialect) => Ok(()),
             name => self.rule.check_table(name),
         }
     }
