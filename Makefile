@@ -24,7 +24,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
-	suite interop clients all-benchmarks cluster-faults agentdojo
+	suite interop clients all-benchmarks cluster-faults agentdojo sql shell
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -200,6 +200,12 @@ monitoring: setup #suite Alerts, exports, notifications and traces, with Prometh
 	$(ALL_PROGRAMS)
 	bash tests/monitoring/run
 
+sql: setup #suite Generated statements under the `sql` condition, checked against real databases
+	bash tests/sql/run
+
+shell: setup #suite Generated command lines under the `shell` condition, checked against real bash
+	bash tests/shell/run
+
 fuzz: setup #suite Run each fuzz target for FUZZ_SECONDS (60)
 	bash tests/fuzz/run
 
@@ -238,7 +244,7 @@ speed: setup #bench Three nodes' times under load, compared with etcd: half an h
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),--figures docs/figures)
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 $(CARGO) test --locked --workspace --test policy \
 		oracle -- --nocapture
 

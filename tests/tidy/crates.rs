@@ -7,7 +7,7 @@ use crate::tree::{self, File};
 
 /// The shipped crates and their allowed dependencies, without the prefix `tollbook-`. Each crate
 /// boundary hides something on purpose, so a new edge is a design change.
-const EDGES: [(&str, &str); 21] = [
+const EDGES: [(&str, &str); 23] = [
     (
         "admin",
         "api audit authoring base clients control evidence export gate identity \
@@ -34,8 +34,10 @@ const EDGES: [(&str, &str); 21] = [
     ("identity", "base control gate raft state upstream"),
     ("load", "base gate mcp upstream"),
     ("mcp", "policy"),
-    ("policy", "goregex"),
+    ("policy", "goregex shell sql"),
     ("raft", "audit state storage"),
+    ("shell", ""),
+    ("sql", ""),
     ("state", "audit"),
     ("storage", "audit"),
     (
@@ -60,11 +62,12 @@ const LEAVES: [&str; 9] = [
 ];
 
 /// Heavy libraries, and the crates that ship and may use each directly.
-const HEAVY: [(&str, &[&str]); 12] = [
+const HEAVY: [(&str, &[&str]); 14] = [
     (
         "axum",
         &["tollbook-admin", "tollbook-daemon", "tollbook-identity"],
     ),
+    ("brush-parser", &["tollbook-shell"]),
     ("clap", &["tollbook"]),
     ("ed25519-dalek", &["tollbook-audit"]),
     (
@@ -87,12 +90,13 @@ const HEAVY: [(&str, &[&str]); 12] = [
     ("regex-automata", &["tollbook-goregex", "tollbook-policy"]),
     ("rocksdb", &["tollbook-storage"]),
     ("simd-json", &["tollbook-mcp"]),
+    ("sqlparser", &["tollbook-sql"]),
 ];
 
 /// Crates with a size limit on their dependency tree, in packages (the crate itself included).
 const SMALL: [(&str, usize); 3] = [
     ("tollbook-audit", 27),
-    ("tollbook-policy", 60),
+    ("tollbook-policy", 100),
     ("tollbook-state", 45),
 ];
 

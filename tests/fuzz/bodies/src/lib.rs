@@ -13,7 +13,9 @@ mod policy;
 mod regex;
 mod rng;
 mod server;
+mod shell;
 mod skim;
+mod sql;
 mod tools;
 mod tree;
 
@@ -27,7 +29,9 @@ pub use self::policy::policy;
 pub use self::regex::regex;
 pub use self::rng::SeededRng;
 pub use self::server::server;
+pub use self::shell::shell;
 pub use self::skim::skims_alike;
+pub use self::sql::sql;
 pub use self::tools::tools;
 pub use self::tree::{EncodingStyle, Tree};
 
@@ -35,7 +39,7 @@ pub use self::tree::{EncodingStyle, Tree};
 pub type Body = fn(&[u8]);
 
 /// The targets by their names.
-pub const TARGETS: [(&str, Body); 8] = [
+pub const TARGETS: [(&str, Body); 10] = [
     ("audit_log", audit_log),
     ("call", call),
     ("head", head),
@@ -43,5 +47,7 @@ pub const TARGETS: [(&str, Body); 8] = [
     ("policy", policy),
     ("regex", regex),
     ("server", server),
+    ("shell", shell),
+    ("sql", sql),
     ("tools", tools),
 ];
