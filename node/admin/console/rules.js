@@ -25,6 +25,15 @@ export const OPERATORS = {
   not_known: "is not known in",
 };
 
+/** The operators whose value is an object, which the rule form does not offer.
+ * @type {Record<string, string>} */
+const PARSING_OPERATORS = {
+  sql: "is SQL within",
+  not_sql: "is not SQL within",
+  shell: "is a command within",
+  not_shell: "is not a command within",
+};
+
 /** @typedef {{conditions?: {path: string, op: string, value?: unknown}[], each?: string,
  *   ask?: unknown, approvers?: unknown, reauthenticate?: boolean, wait?: string}} Rule */
 /** @typedef {{counter: string, max: unknown, window: string, scope?: string, ask?: unknown}} Limit */
@@ -36,12 +45,13 @@ const inWords = ({ conditions = [] }) =>
   conditions
     .map(({ path, op, value }) => {
       const subject = path
+        .replace(/^args$/, "the call")
         .replace(/^args\./, "")
         .replace(/^seen\.(.*)/, "the $1 data that you received, in bytes,");
       if (op === "integer") return `${subject} is ${value ? "an integer" : "a fraction"}`;
       return op === "exists"
         ? `${subject} is ${value === false ? "missing" : "given"}`
-        : `${subject} ${OPERATORS[op] ?? op} ${JSON.stringify(value)}`;
+        : `${subject} ${OPERATORS[op] ?? PARSING_OPERATORS[op] ?? op} ${JSON.stringify(value)}`;
     })
     .join(" and ");
 

@@ -78,6 +78,7 @@ pub(crate) const WARN_NO_LABEL: &str = "TB-POL-121";
 pub(crate) const WARN_USELESS_ASK: &str = "TB-POL-122";
 pub(crate) const WARN_USELESS_REDACT: &str = "TB-POL-123";
 pub(crate) const WARN_NO_MATCH: &str = "TB-POL-124";
+pub(crate) const WARN_PARSED_DENYLIST: &str = "TB-POL-125";
 pub(crate) const WARN_WARNINGS_LIMIT: &str = "TB-POL-199";
 
 /// Every code with its description, in order. `docs/reference/errors.md` has the same rows.
@@ -268,6 +269,10 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     (
         WARN_NO_MATCH,
         "a name, value or pattern is taken literally and is unlikely to match",
+    ),
+    (
+        WARN_PARSED_DENYLIST,
+        "`sql` or `shell` under `deny_if` denies what it lists, and nothing else",
     ),
     (WARN_WARNINGS_LIMIT, "further warnings are not shown"),
 ];

@@ -201,7 +201,10 @@ pub(crate) fn value_test(rule: &RulePlan, arguments: Option<Value<'_>>) -> Optio
 }
 
 /// The rest of a condition's path, if it begins with the rule's `each`.
-fn steps_in_element<'c>(rule: &RulePlan, condition: &'c Condition) -> Option<&'c [PathStep]> {
+pub(crate) fn steps_in_element<'c>(
+    rule: &RulePlan,
+    condition: &'c Condition,
+) -> Option<&'c [PathStep]> {
     condition
         .path
         .steps
@@ -218,10 +221,18 @@ pub(crate) fn matching_elements<'d>(
     let Some(each) = &rule.each else { return };
     // A missing array has no elements, whereas a `null` in an array is an absent element.
     let array = each.steps.split_last().map_or(&[][..], |(_, array)| array);
+    let oversized = Vec::from_iter(
+        rule.conditions
+            .iter()
+            .filter(|it| is_oversized(it, arguments)),
+    );
     let mut test = |end| {
         if let PathEnd::At(element) = end {
             let truth = |condition: &Condition| {
                 steps_in_element(rule, condition).map_or(Truth::True, |steps| {
+                    if oversized.iter().any(|it| core::ptr::eq(*it, condition)) {
+                        return Truth::Indeterminate;
+                    }
                     holds_below(&condition.test, element, steps)
                 })
             };
@@ -327,6 +338,9 @@ pub(crate) fn holds_throughout(condition: &Condition, arguments: Option<Value<'_
     if !condition.path.has_every() {
         return evaluate(test, read(arguments, steps)) == Truth::True;
     }
+    if is_oversized(condition, arguments) {
+        return false;
+    }
     let all_true = for_each(root(arguments), steps, &mut |end| match end {
         PathEnd::NoElements => ControlFlow::Break(()),
         PathEnd::At(found) if evaluate(test, found) == Truth::True => ControlFlow::Continue(()),
@@ -345,7 +359,34 @@ fn holds_somewhere(condition: &Condition, arguments: Option<Value<'_>>) -> Truth
     if !condition.path.has_every() {
         return evaluate(test, read(arguments, steps));
     }
+    if is_oversized(condition, arguments) {
+        return Truth::Indeterminate;
+    }
     holds_below(test, root(arguments), steps)
+}
+
+/// Whether the `[*]` path of a `sql` or `shell` condition selects too much to parse. The parsers
+/// limit each text, and this limits their sum.
+#[inline]
+pub(crate) fn is_oversized(condition: &Condition, arguments: Option<Value<'_>>) -> bool {
+    condition.parsed().is_some() && selects_too_much(&condition.path, arguments)
+}
+
+#[cold]
+#[inline(never)]
+fn selects_too_much(path: &Path, arguments: Option<Value<'_>>) -> bool {
+    let (mut values, mut bytes) = (0, 0);
+    let mut add = |end| {
+        if let PathEnd::At(Found::Value(value)) = end {
+            values += 1;
+            bytes += value.strings().map(|text| text.len()).sum::<usize>();
+        }
+        match values > limits::PARSED_VALUES || bytes > limits::PARSED_BYTES {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    };
+    path.has_every() && for_each(root(arguments), &path.steps, &mut add).is_break()
 }
 
 fn holds_below(test: &Predicate, from: Found<'_>, steps: &[PathStep]) -> Truth {
@@ -405,6 +446,8 @@ pub(crate) fn evaluate(test: &Predicate, found: Found<'_>) -> Truth {
         (Predicate::Exists(wanted), Found::Value(_)) => Truth::from(*wanted),
         // `seen` does not depend on the arguments; it is evaluated at admission.
         (Predicate::Seen(_), Found::Absent) => Truth::True,
+        // Records do not tell absent arguments from empty ones, so both must decide alike.
+        (Predicate::Parsed(test), Found::Absent) if test.is_on_root => Truth::Indeterminate,
         (_, Found::Absent) => Truth::False,
         (_, Found::Value(value)) => {
             evaluate_value(test, value).map_or(Truth::Indeterminate, Truth::from)
@@ -441,6 +484,7 @@ pub(crate) fn evaluate_value(test: &Predicate, value: Value<'_>) -> Option<bool>
             let text = value.as_str()?;
             (text.len() <= limits::URL_OR_PATH_BYTES).then(|| directories.have(&text))
         }
+        Predicate::Parsed(test) => test.holds(value),
         Predicate::Has(detector) => Some(detector.is_in(value)),
         Predicate::Seen(_) | Predicate::NotKnown(_) => Some(true),
         Predicate::Exists(_) => None,

@@ -4,12 +4,19 @@ use alloc::borrow::ToOwned as _;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::ControlFlow;
 
-use crate::compile::Policy;
-use crate::decide::or_empty;
+use crate::compile::{Policy, RulePlan};
+use crate::decide::{
+    PathEnd, for_each, is_oversized, matching_elements, or_empty, steps_in_element,
+};
+use crate::finding::escaped;
 use crate::json::Value;
-use crate::path::{Found, Path, read};
-use crate::verdict::{Cause, Pin};
+use crate::limits::{PARSED_BYTES, PARSED_VALUES};
+use crate::model::{Condition, LanguageVersion};
+use crate::parsed::ParsedTest;
+use crate::path::{Found, Path, PathStep, read};
+use crate::verdict::{Cause, Pin, Verdict};
 
 /// The most arguments that a hint names, and the most characters of each.
 const HINTED_MAX: usize = 16;
@@ -163,6 +170,49 @@ impl Policy {
         Some(format!("The argument `{name}` is missing."))
     }
 
+    /// The offending part of a SQL statement or shell command, for each row of [`Self::rules`] that
+    /// denies the call or may still do so. The texts quote the call, so only its caller may see them.
+    #[inline]
+    pub fn objections(
+        &self,
+        verdict: &Verdict,
+        tool: &str,
+        arguments: Option<Value<'_>>,
+    ) -> Vec<(u32, String)> {
+        if self.language() < LanguageVersion::ParsedConditions {
+            return Vec::new();
+        }
+        let of_row = |row| Some((row, self.objection(row, tool, arguments)?));
+        match verdict {
+            Verdict::Allow(permit) => permit
+                .deferred()
+                .iter()
+                .filter_map(|it| of_row(it.rule))
+                .collect(),
+            Verdict::Deny(Cause::Rule { rule, .. }) => Vec::from_iter(of_row(*rule)),
+            Verdict::Deny(_) => Vec::new(),
+        }
+    }
+
+    fn objection(&self, row: u32, tool: &str, arguments: Option<Value<'_>>) -> Option<String> {
+        let plans = self.plan(tool).into_iter().chain([&self.star]);
+        let index = |rule: &RulePlan| {
+            let index = row.checked_sub(rule.row)? as usize;
+            (index < rule.conditions.len()).then_some(index)
+        };
+        for rule in plans.clone().flat_map(|plan| &plan.require) {
+            if let Some(index) = index(rule) {
+                return objection_of(rule, rule.conditions.get(index)?, arguments);
+            }
+        }
+        // A `deny_if` rule is named by one condition, but all of them have matched.
+        let mut rules = plans.flat_map(|plan| plan.deny_if.iter().chain(&plan.deferred));
+        let rule = rules.find(|rule| index(rule).is_some())?;
+        rule.conditions
+            .iter()
+            .find_map(|condition| objection_of(rule, condition, arguments))
+    }
+
     /// Why the limit of row `limit` denied a call.
     ///
     /// # Panics
@@ -182,6 +232,53 @@ impl Policy {
             message: row.message.clone(),
         }
     }
+}
+
+fn objection_of(
+    rule: &RulePlan,
+    condition: &Condition,
+    arguments: Option<Value<'_>>,
+) -> Option<String> {
+    let test = condition.parsed()?;
+    if is_oversized(condition, arguments) {
+        return Some(format!(
+            "one call can have at most {PARSED_VALUES} statements or commands, of {} KiB together",
+            PARSED_BYTES >> 10
+        ));
+    }
+    let Some(steps) = steps_in_element(rule, condition) else {
+        return first_objection(
+            test,
+            Found::Value(or_empty(arguments)),
+            &condition.path.steps,
+        );
+    };
+    let mut first = None;
+    matching_elements(rule, arguments, &mut |element, _| {
+        first = first
+            .take()
+            .or_else(|| first_objection(test, element, steps));
+    });
+    first
+}
+
+/// The objection to the first value at a path that has one, without control characters.
+pub(crate) fn first_objection(
+    test: &ParsedTest,
+    from: Found<'_>,
+    steps: &[PathStep],
+) -> Option<String> {
+    let mut first = None;
+    _ = for_each(from, steps, &mut |end| {
+        if let PathEnd::At(Found::Value(value)) = end
+            && let Err(objection) = test.check(value)
+        {
+            first = Some(escaped(&objection.message));
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    });
+    first
 }
 
 /// The explanation for a grant without a policy, which is denied everything.

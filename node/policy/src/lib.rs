@@ -29,6 +29,7 @@ pub mod limits;
 mod methods;
 mod model;
 mod number;
+mod parsed;
 mod path;
 mod place;
 mod placeholder;
@@ -60,6 +61,7 @@ pub use self::known::{SetDefinition, TestedValue, ValueKind, ValueTest};
 pub use self::layout::layout;
 pub use self::methods::{MethodDecision, method_without_policy};
 pub use self::model::{ApproverKind, Ask, DefaultAction, LanguageVersion, Scope, Window};
+pub use self::parsed::Objection;
 pub use self::path::{PathPart, path_parts};
 pub use self::placeholder::placeholders;
 pub use self::results::{

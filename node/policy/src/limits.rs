@@ -35,6 +35,12 @@ pub const FINDINGS: usize = 200;
 pub const REGEX_TEXT_BYTES: usize = 1 << 20;
 /// Bytes of a text that `url_in` or `path_in` evaluates; a longer text is indeterminate.
 pub const URL_OR_PATH_BYTES: usize = 64 << 10;
+/// `sql` and `shell` conditions that apply to one call, including those of `*`.
+pub const PARSED_CONDITIONS: usize = 8;
+/// Values that the `[*]` path of such a condition selects. With more, it is indeterminate.
+pub const PARSED_VALUES: usize = 64;
+/// Bytes of text in those values together. With more, the condition is indeterminate.
+pub const PARSED_BYTES: usize = 64 << 10;
 /// `results` rules that apply to one response.
 pub const RESULT_RULES: usize = 16;
 /// Labels on one response.

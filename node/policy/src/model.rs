@@ -12,6 +12,7 @@ use crate::detect::Detector;
 use crate::goregex::{Finder, GoRegex};
 use crate::known::SetDefinition;
 use crate::number::Decimal;
+use crate::parsed::ParsedTest;
 use crate::path::Path;
 use crate::place::{AllowedUrls, Directories};
 
@@ -38,6 +39,8 @@ pub enum LanguageVersion {
     /// Known values, owner confirmation, waiting calls, `each`, `wrap`, `not_url_in`,
     /// `not_path_in`, and limits that ask or that count decimals or bytes.
     KnownValues,
+    /// `sql`, `shell` and their negations.
+    ParsedConditions,
 }
 
 /// The whole document.
@@ -195,6 +198,14 @@ impl Condition {
         Some(sets)
     }
 
+    /// The test of a `sql` or `shell` condition, or of its negation.
+    pub(crate) fn parsed(&self) -> Option<&ParsedTest> {
+        let Predicate::Parsed(test) = &self.test else {
+            return None;
+        };
+        Some(test)
+    }
+
     /// For a `seen` condition: the label, and the smallest total for which it is true.
     pub(crate) fn seen(&self) -> Option<(&str, u64)> {
         let Predicate::Seen(least) = self.test else {
@@ -223,14 +234,18 @@ pub(crate) enum Operator {
     NotKnown,
     NotPathIn,
     NotRegex,
+    NotShell,
+    NotSql,
     NotUrlIn,
     PathIn,
     Regex,
+    Shell,
+    Sql,
     UrlIn,
 }
 
 impl Operator {
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::Eq,
         Self::Neq,
         Self::Lt,
@@ -251,6 +266,10 @@ impl Operator {
         Self::NotUrlIn,
         Self::NotPathIn,
         Self::NotKnown,
+        Self::Sql,
+        Self::NotSql,
+        Self::Shell,
+        Self::NotShell,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -271,9 +290,13 @@ impl Operator {
             Self::NotKnown => "not_known",
             Self::NotPathIn => "not_path_in",
             Self::NotRegex => "not_regex",
+            Self::NotShell => "not_shell",
+            Self::NotSql => "not_sql",
             Self::NotUrlIn => "not_url_in",
             Self::PathIn => "path_in",
             Self::Regex => "regex",
+            Self::Shell => "shell",
+            Self::Sql => "sql",
             Self::UrlIn => "url_in",
         }
     }
@@ -304,6 +327,7 @@ pub(crate) enum Predicate {
     Not(Box<Self>),
     /// The value is in none of these sets. Evaluated at admission.
     NotKnown(Arc<[SetDefinition]>),
+    Parsed(Box<ParsedTest>),
     PathIn(Directories),
     /// The owner has received at least this many bytes. Evaluated at admission.
     Seen(u64),

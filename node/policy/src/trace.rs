@@ -11,10 +11,10 @@ use core::ops::ControlFlow;
 use crate::compile::{LimitRow, Plan, Policy, RulePlan, RuleRow};
 use crate::counters::Counters;
 use crate::decide::{
-    PathEnd, Truth, charge, deferred, evaluate, for_each, matching_elements, stranger, unfit,
-    value_test,
+    PathEnd, Truth, charge, deferred, evaluate, for_each, is_oversized, matching_elements,
+    stranger, unfit, value_test,
 };
-use crate::explain::{Explanation, LimitCause};
+use crate::explain::{Explanation, LimitCause, first_objection};
 use crate::json::{Kind, Value};
 use crate::model::{Condition, DefaultAction, Predicate};
 use crate::path::{self, Found, read, read_step, root};
@@ -112,6 +112,8 @@ pub struct TracedCondition<'p, 'd> {
     pub elements: Option<PathExpansions>,
     /// For `not_known`: the first value that is not known, as it was sent.
     pub unknown: Option<String>,
+    /// For `sql` and `shell`: the offending part of the value, in a sentence.
+    pub objection: Option<String>,
     /// Whether the decision names this condition.
     pub decides: bool,
 }
@@ -151,6 +153,10 @@ pub enum IndeterminateReason {
     NotObject,
     /// A text that is too long for a pattern to search.
     TextBytes,
+    /// A SQL statement or shell command that cannot be parsed, or could be read in two ways.
+    Unparsed,
+    /// A path with `[*]` that selects too much for `sql` or `shell`.
+    TooManyTexts,
     /// A value of a type that the operator does not support.
     WrongType,
 }
@@ -164,6 +170,8 @@ impl IndeterminateReason {
             Self::NotArray => "not_array",
             Self::NotObject => "not_object",
             Self::TextBytes => "text_bytes",
+            Self::Unparsed => "unparsed",
+            Self::TooManyTexts => "too_many_texts",
             Self::WrongType => "wrong_type",
         }
     }
@@ -176,6 +184,8 @@ impl IndeterminateReason {
             Self::NotArray => "an index into a value that is not an array",
             Self::NotObject => "a key of a value that is not an object",
             Self::TextBytes => "a string that is too long for the operator",
+            Self::Unparsed => "a text whose meaning is not certain",
+            Self::TooManyTexts => "more values or text than the operator parses in one call",
             Self::WrongType => "a type that the operator does not support",
         }
     }
@@ -451,7 +461,15 @@ fn look<'p, 'd>(
     decides: bool,
 ) -> TracedCondition<'p, 'd> {
     let path::Path { text, steps } = &condition.path;
-    let (reading, elements) = if condition.path.has_every() {
+    let is_oversized = is_oversized(condition, arguments);
+    let (reading, elements) = if is_oversized {
+        let reading = PathExpansion {
+            number: 0,
+            seen: TracedValue::Indeterminate,
+            truth: Truth::Indeterminate,
+        };
+        (reading, None)
+    } else if condition.path.has_every() {
         look_at_all(condition, over, arguments)
     } else {
         let found = read(arguments, steps);
@@ -463,6 +481,7 @@ fn look<'p, 'd>(
         (reading, None)
     };
     let why = (reading.truth == Truth::Indeterminate).then(|| match reading.seen {
+        _ if is_oversized => IndeterminateReason::TooManyTexts,
         TracedValue::Value(value) => why_not_evaluated(&condition.test, value),
         TracedValue::Absent
         | TracedValue::Indeterminate
@@ -475,6 +494,10 @@ fn look<'p, 'd>(
                 .unwrap_or(IndeterminateReason::WrongType)
         }
     });
+    let objection = match (condition.parsed(), reading.seen) {
+        (Some(test), TracedValue::Value(value)) => first_objection(test, Found::Value(value), &[]),
+        _ => None,
+    };
     TracedCondition {
         row,
         path: text,
@@ -484,6 +507,7 @@ fn look<'p, 'd>(
         why,
         elements,
         unknown: None,
+        objection,
         decides,
     }
 }
@@ -649,6 +673,7 @@ fn why_not_evaluated(test: &Predicate, value: Value<'_>) -> IndeterminateReason 
         {
             IndeterminateReason::TextBytes
         }
+        Predicate::Parsed(test) if test.has_one_text(value) => IndeterminateReason::Unparsed,
         Predicate::Contains(_)
         | Predicate::Equals(_)
         | Predicate::Exists(_)
@@ -660,6 +685,7 @@ fn why_not_evaluated(test: &Predicate, value: Value<'_>) -> IndeterminateReason 
         | Predicate::Integer(_)
         | Predicate::Seen(_)
         | Predicate::NotKnown(_)
+        | Predicate::Parsed(_)
         | Predicate::PathIn(_)
         | Predicate::UrlIn(_) => IndeterminateReason::WrongType,
     }

@@ -48,6 +48,7 @@ pub(crate) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminA
         LanguageVersion::Integer => checks::version(state, SHADOWS)?,
         LanguageVersion::Locks => checks::version(state, LOCKS)?,
         LanguageVersion::KnownValues => checks::version(state, KNOWN_VALUES)?,
+        LanguageVersion::ParsedConditions => checks::version(state, 23)?,
     }
     if policy.uses_capture_fields() {
         checks::version(state, PAYLOADS)?;

@@ -116,8 +116,10 @@ fn condition_line(one: &TracedCondition<'_, '_>) -> String {
         Truth::Indeterminate => "indeterminate",
     };
     let why = one
-        .why
-        .map(|why| format!(" ({})", why.text()))
+        .objection
+        .as_deref()
+        .or_else(|| Some(one.why?.text()))
+        .map(|why| format!(" ({why})"))
         .unwrap_or_default();
     format!(
         "{} is {found}, so the condition {} is {result}{why}",

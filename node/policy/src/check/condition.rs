@@ -14,8 +14,9 @@ use crate::finding::{SourceLocation, code, nearest};
 use crate::goregex::{GoRegexError, GoRegexErrorKind};
 use crate::json::{Kind, Value};
 use crate::limits;
-use crate::model::{Condition, LanguageVersion, Operator, Predicate};
+use crate::model::{Condition, LanguageVersion, Operator, Predicate, ToolRules};
 use crate::number::NumberReading;
+use crate::parsed::{ParsedLanguage, ParsedTest};
 use crate::path::{ARGUMENTS_ROOT, Path, PathFault, PathStep};
 use crate::place::{AllowedUrls, Directories};
 
@@ -41,15 +42,20 @@ impl<'d> Checker<'d> {
         let operator = operator.and_then(|operator| self.operator(operator))?;
         if matches!(
             operator,
-            Operator::NotKnown | Operator::NotUrlIn | Operator::NotPathIn
+            Operator::NotKnown
+                | Operator::NotUrlIn
+                | Operator::NotPathIn
+                | Operator::NotSql
+                | Operator::NotShell
         ) {
             self.needs_known_values();
-            // They are true for disguised input, which would therefore satisfy a requirement.
+            // They are true for disguised or unlisted input, which must not satisfy a requirement.
             let fault = format!("`{}` can only be used in a `deny_if` rule", operator.name());
             self.or_error(in_deny_if.then_some(()), code::OPERATOR, value, &fault)?;
         }
+        let is_on_root = path.as_ref().is_some_and(|path| path.steps.is_empty());
         let test = match operand {
-            Some(operand) if self.is_exact(operand) => self.test(operator, operand),
+            Some(operand) if self.is_exact(operand) => self.test(operator, operand, is_on_root),
             // The `null` or ambiguous number has already been reported.
             Some(_) => None,
             None if operator == Operator::Exists => value
@@ -175,7 +181,12 @@ impl<'d> Checker<'d> {
         }
     }
 
-    fn test(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
+    fn test(
+        &mut self,
+        operator: Operator,
+        value: Value<'d>,
+        is_on_root: bool,
+    ) -> Option<Predicate> {
         let not = |test: Option<Predicate>| test.map(|test| Predicate::Not(Box::new(test)));
         match operator {
             Operator::Eq => self.equals(operator, value),
@@ -201,6 +212,62 @@ impl<'d> Checker<'d> {
             Operator::UrlIn => self.places(operator, value),
             Operator::NotUrlIn => not(self.places(operator, value)),
             Operator::NotKnown => self.not_known(value),
+            Operator::Sql | Operator::NotSql | Operator::Shell | Operator::NotShell => {
+                self.parsed_test(operator, value, is_on_root)
+            }
+        }
+    }
+
+    fn parsed_test(
+        &mut self,
+        operator: Operator,
+        value: Value<'d>,
+        is_on_root: bool,
+    ) -> Option<Predicate> {
+        self.needs(LanguageVersion::ParsedConditions);
+        // A result can have any number of rows, so the parsing work would have no bound.
+        if self.path_root != ARGUMENTS_ROOT {
+            let fault = format!(
+                "`{}` can only test the arguments of a call",
+                operator.name()
+            );
+            return self.or_error(None, code::OPERATOR, value, &fault);
+        }
+        let language = match matches!(operator, Operator::Sql | Operator::NotSql) {
+            true => ParsedLanguage::Sql(self.sql(value)?),
+            false => ParsedLanguage::Shell(self.shell(value)?),
+        };
+        Some(Predicate::Parsed(Box::new(ParsedTest {
+            language,
+            is_negated: matches!(operator, Operator::NotSql | Operator::NotShell),
+            is_on_root,
+            asks: false,
+        })))
+    }
+
+    /// Limits how often the arguments of one call are parsed.
+    pub(super) fn check_parsed_counts(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
+        let count = |tool: &ToolRules| {
+            let rules = tool.require.iter().chain(&tool.deny_if);
+            rules
+                .flat_map(|rule| &rule.conditions)
+                .filter_map(Condition::parsed)
+                .count()
+        };
+        let shared = tools
+            .iter()
+            .find(|tool| *tool.name == *"*")
+            .map_or(0, count);
+        let most = limits::PARSED_CONDITIONS;
+        for ((name, _), tool) in entries.entries().zip(tools) {
+            let own = if *tool.name == *"*" { 0 } else { count(tool) };
+            if own + shared > most {
+                let message =
+                    format!("more than {most} `sql` and `shell` conditions apply to a call");
+                let help = "list several commands or tables in one condition".into();
+                self.findings
+                    .error_with_help(code::CONDITIONS_LIMIT, name, message, help);
+            }
         }
     }
 
@@ -263,7 +330,7 @@ impl<'d> Checker<'d> {
         Constant::of(value).map(Predicate::Contains)
     }
 
-    fn regex(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
+    pub(super) fn regex(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
         let Some(pattern) = value.as_str() else {
             self.cannot_evaluate(operator, value, "a pattern in a string");
             return None;
@@ -339,7 +406,11 @@ impl<'d> Checker<'d> {
         }
     }
 
-    fn directories(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
+    pub(super) fn directories(
+        &mut self,
+        operator: Operator,
+        value: Value<'d>,
+    ) -> Option<Predicate> {
         let texts = self.operand_texts(operator, value, "a list of directories")?;
         match Directories::of(texts.iter().map(|(_, text)| &**text)) {
             Ok(directories) => Some(Predicate::PathIn(directories)),
@@ -405,6 +476,8 @@ fn example(operator: Operator) -> &'static str {
         Operator::Gt | Operator::Gte | Operator::Lt | Operator::Lte => "100",
         Operator::In | Operator::NotIn => "[\"one\", \"two\"]",
         Operator::Regex | Operator::NotRegex => "\"^[a-z]+$\"",
+        Operator::Sql | Operator::NotSql => r#"{"dialect": "postgres", "statements": ["select"]}"#,
+        Operator::Shell | Operator::NotShell => r#"{"commands": ["git status"]}"#,
         Operator::NotKnown => "\"contacts\"",
         Operator::UrlIn | Operator::NotUrlIn => "[\"https://docs.example.com/\"]",
         Operator::PathIn | Operator::NotPathIn => "[\"/srv/data\"]",
@@ -430,6 +503,7 @@ fn operator_alias(name: &str) -> Option<&'static str> {
         "present" | "defined" | "exist" => "exists",
         "url" | "host_in" | "domain_in" => "url_in",
         "path" | "path_within" | "under" | "dir_in" => "path_in",
+        "bash" | "command" | "command_in" => "shell",
         _ => return None,
     })
 }

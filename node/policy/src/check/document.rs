@@ -123,6 +123,7 @@ impl<'d> Checker<'d> {
         self.charged_twice(&charged, &tools);
         self.check_units(&charged, &tools);
         self.check_response_rule_counts(value, &tools);
+        self.check_parsed_counts(value, &tools);
         tools
     }
 

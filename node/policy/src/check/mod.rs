@@ -10,6 +10,8 @@ mod fields;
 mod known;
 mod lint;
 mod rule;
+mod shell;
+mod sql;
 mod syntax;
 
 use alloc::borrow::ToOwned as _;

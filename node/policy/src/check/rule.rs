@@ -11,7 +11,7 @@ use crate::constant::number;
 use crate::finding::code;
 use crate::json::Value;
 use crate::limits;
-use crate::model::{Amount, Condition, Limit, Rule, Scope, ToolRules, Window};
+use crate::model::{Amount, Condition, Limit, Predicate, Rule, Scope, ToolRules, Window};
 use crate::number::{INTEGER_MAX, NumberReading};
 use crate::path::{Path, PathStep};
 
@@ -122,11 +122,16 @@ impl<'d> Checker<'d> {
             .unwrap_or_default();
         let approvers = self.approvers(approvers, count);
         let ask = self.ask(ask, approvers, [fresh, wait], in_deny_if);
-        let conditions = Vec::from_iter(
+        let mut conditions = Vec::from_iter(
             listed
                 .iter()
                 .filter_map(|it| self.condition(*it, in_deny_if)),
         );
+        for condition in &mut conditions {
+            if let Predicate::Parsed(test) = &mut condition.test {
+                test.asks = ask.is_some();
+            }
+        }
         if conditions.iter().filter_map(Condition::sets).count() > 1 {
             let message = "a rule can have only one `not_known` condition".into();
             let help = "write one rule for each argument, or list several sets in `value`".into();

@@ -429,14 +429,19 @@ fn change_text(one: Value<'_>, two: Value<'_>) -> String {
     let Some((old, new)) = values.filter(|_| text.contains('…')) else {
         return text;
     };
-    let members = |value: Value<'_>| -> BTreeMap<[u8; 32], String> {
+    let op = one.get("op").and_then(Value::as_str).unwrap_or_default();
+    let is_parsed = matches!(&*op, "sql" | "not_sql" | "shell" | "not_shell");
+    let members = |value: Value<'_>| -> ShownParts {
+        if is_parsed {
+            return listed_by_field(value);
+        }
         let single = (value.kind() != Kind::Array).then_some(value);
         let all = value.elements().chain(single);
-        all.map(|it| (digest(it), format!("`{}`", escaped(it.raw()))))
+        all.map(|it| (digest(it).into(), format!("`{}`", escaped(it.raw()))))
             .collect()
     };
     let (old, new) = (members(old), members(new));
-    let only = |these: &BTreeMap<[u8; 32], String>, others: &BTreeMap<[u8; 32], String>| {
+    let only = |these: &ShownParts, others: &ShownParts| {
         let own = these.iter().filter(|(key, _)| !others.contains_key(*key));
         let own = Vec::from_iter(own.map(|(_, text)| &**text)).join(", ");
         if own.is_empty() {
@@ -450,6 +455,23 @@ fn change_text(one: Value<'_>, two: Value<'_>) -> String {
         only(&new, &old),
         only(&old, &new)
     )
+}
+
+/// The parts of a value, by their digests.
+type ShownParts = BTreeMap<Vec<u8>, String>;
+
+/// Each entry of each list in the `value` of `sql` or `shell`, and its other fields.
+fn listed_by_field(value: Value<'_>) -> ShownParts {
+    let mut parts = ShownParts::new();
+    for (key, field) in value.entries() {
+        let name = escaped(&key.as_str().unwrap_or_default());
+        let whole = field.elements().next().is_none().then_some(field);
+        for part in field.elements().chain(whole) {
+            let text = format!("`{}` in `{name}`", escaped(part.raw()));
+            parts.insert([digest(key), digest(part)].concat(), text);
+        }
+    }
+    parts
 }
 
 fn condition_text(condition: Value<'_>) -> String {

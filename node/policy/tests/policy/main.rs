@@ -32,6 +32,8 @@ mod mutants;
 #[cfg(test)]
 mod oracle;
 #[cfg(test)]
+mod parsed;
+#[cfg(test)]
 mod places;
 #[cfg(test)]
 mod published;
@@ -40,7 +42,11 @@ mod results;
 #[cfg(test)]
 mod schemas;
 #[cfg(test)]
+mod shell;
+#[cfg(test)]
 mod sizes;
+#[cfg(test)]
+mod sql;
 #[cfg(test)]
 mod strategies;
 #[cfg(test)]

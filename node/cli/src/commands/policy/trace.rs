@@ -65,6 +65,9 @@ struct ShownCondition {
     deciding: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
+    /// The offending part of a SQL statement or shell command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    objection: Option<String>,
     decides: bool,
 }
 
@@ -229,6 +232,7 @@ impl ShownCondition {
             why,
             elements,
             unknown,
+            objection,
             decides,
         } = condition;
         let value = match seen {
@@ -256,6 +260,7 @@ impl ShownCondition {
             elements: elements.as_ref().map(|all| all.count),
             deciding: elements.as_ref().and_then(|all| all.deciding.clone()),
             value,
+            objection: objection.clone().filter(|_| with_values),
             decides: *decides,
         }
     }
@@ -269,7 +274,12 @@ impl ShownCondition {
         let mut told = Vec::new();
         told.extend(plain.then(|| self.found.replace('_', " ")));
         told.extend(self.value.clone());
-        told.extend(self.why_text.map(str::to_owned));
+        told.extend(
+            self.objection
+                .as_deref()
+                .or(self.why_text)
+                .map(str::to_owned),
+        );
         if let Some(count) = self.elements {
             told.push(match &self.deciding {
                 Some(place) => format!("{}, of {count} read", shown(place, 200)),

@@ -98,11 +98,13 @@ impl<'d> Domain<'d> {
     }
 }
 
-/// Whether lints may evaluate the test repeatedly. A pattern without a DFA is too slow for that.
+/// Whether lints may evaluate the test repeatedly. Parsers, and patterns without a DFA, are too
+/// slow for that.
 pub(super) fn is_cheap(test: &Predicate) -> bool {
     match test {
         Predicate::Matches(regex) => regex.has_dfa(),
         Predicate::Not(test) => is_cheap(test),
+        Predicate::Parsed(_) => false,
         Predicate::Contains(_)
         | Predicate::Equals(_)
         | Predicate::Exists(_)
@@ -170,6 +172,7 @@ fn named<'d>(condition: Placed<'d, Condition>) -> Option<Vec<Value<'d>>> {
         | Predicate::Integer(_)
         | Predicate::Seen(_)
         | Predicate::NotKnown(_)
+        | Predicate::Parsed(_)
         | Predicate::PathIn(_)
         | Predicate::UrlIn(_) => None,
     }
@@ -199,6 +202,7 @@ fn evaluated_kinds(condition: Placed<'_, Condition>) -> KindSet {
         | Predicate::Has(_)
         | Predicate::Seen(_)
         | Predicate::NotKnown(_)
+        | Predicate::Parsed(_)
         | Predicate::Not(_) => KindSet::ALL,
         Predicate::Greater(_) | Predicate::Less(_) | Predicate::Integer(_) => {
             KindSet::one(Kind::Number)
@@ -236,6 +240,7 @@ fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
                 | Predicate::Integer(_)
                 | Predicate::Seen(_)
                 | Predicate::NotKnown(_)
+                | Predicate::Parsed(_)
                 | Predicate::PathIn(_)
                 | Predicate::UrlIn(_) => continue,
             },
@@ -248,6 +253,7 @@ fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
             | Predicate::Integer(_)
             | Predicate::Seen(_)
             | Predicate::NotKnown(_)
+            | Predicate::Parsed(_)
             | Predicate::PathIn(_)
             | Predicate::UrlIn(_) => continue,
         };

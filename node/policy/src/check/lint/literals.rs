@@ -124,6 +124,10 @@ fn condition<'d>(findings: &mut Findings<'d>, condition: Placed<'d, Condition>) 
         Operator::Exists
         | Operator::Has
         | Operator::NotKnown
+        | Operator::Sql
+        | Operator::NotSql
+        | Operator::Shell
+        | Operator::NotShell
         | Operator::Integer
         | Operator::Gt
         | Operator::Gte

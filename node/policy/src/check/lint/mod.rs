@@ -138,6 +138,7 @@ pub(super) fn lint<'d>(
         literals::lint(findings, entry);
         if entry.is_reached(&hidden) {
             let star = star.filter(|_| !entry.is_star());
+            rules::parsed_denylists(findings, entry);
             patterns.lint(findings, entry);
             rules::lint(findings, entry, star, &mut comparisons);
         }

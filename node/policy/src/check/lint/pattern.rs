@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use super::LintedTool;
 use super::guard::{Guard, GuardCondition, all_conditions};
-use super::subject::TextMeaning;
+use super::subject::{TextMeaning, parsing_alternative};
 use super::texts::{and, find_open};
 use crate::check::fields::shortened;
 use crate::finding::{Findings, SourceLocation, code};
@@ -50,6 +50,8 @@ struct LintedPattern<'d, 'g> {
     subject: TextMeaning,
     shape: &'g ParsedPattern,
     guard: &'g Guard<'d>,
+    /// A suffix for the help text, if an operator can parse the argument.
+    alternative: &'static str,
     /// A suffix for the help text, if the pattern is also used elsewhere.
     elsewhere: String,
 }
@@ -93,6 +95,7 @@ impl<'d> Patterns<'d> {
                 pattern: &key.1,
                 regex,
                 subject: TextMeaning::of(&condition.read.path, &key.1),
+                alternative: parsing_alternative(&condition.read.path, &key.1),
                 shape: &shape,
                 guard: &guard,
                 elsewhere: match count {
@@ -137,6 +140,7 @@ fn listed<'d>(part: GuardCondition<'d>) -> Option<PatternCondition<'d>> {
         | Predicate::Integer(_)
         | Predicate::Seen(_)
         | Predicate::NotKnown(_)
+        | Predicate::Parsed(_)
         | Predicate::PathIn(_)
         | Predicate::UrlIn(_)) => (test, true),
     };
@@ -177,7 +181,12 @@ impl<'d> LintedPattern<'d, '_> {
             ),
         };
         let message = format!("{what}{}", passes(&texts));
-        let help = format!("{}{}", self.rewritten(start), self.elsewhere);
+        let help = format!(
+            "{}{}{}",
+            self.rewritten(start),
+            self.alternative,
+            self.elsewhere
+        );
         findings.warning(code, self.value, message, help);
     }
 
@@ -303,7 +312,7 @@ impl<'d> LintedPattern<'d, '_> {
                         .into()
                 }
             };
-            let help = format!("{help}{}", self.elsewhere);
+            let help = format!("{help}{}{}", self.alternative, self.elsewhere);
             let spot = match find_open(self.pattern) {
                 Some(part) => SourceLocation::within(self.value, &part),
                 None => self.value.into(),
@@ -367,7 +376,7 @@ impl<'d> LintedPattern<'d, '_> {
                     .into()
             }
         };
-        let help = format!("{help}{}", self.elsewhere);
+        let help = format!("{help}{}{}", self.alternative, self.elsewhere);
         findings.warning(code::WARN_PARENT, self.value, message, help);
     }
 

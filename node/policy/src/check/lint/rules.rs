@@ -71,6 +71,21 @@ pub(super) fn beside_deny<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d
     }
 }
 
+/// Warns about `sql` or `shell` as a denylist: one unlisted part makes the condition false.
+pub(super) fn parsed_denylists<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
+    let rules = entry.deny_if.iter().chain(&entry.deferred);
+    for condition in rules.copied().flat_map(conditions) {
+        if condition.read.parsed().is_some_and(|test| !test.is_negated) {
+            let name = condition.read.operator.name();
+            let message =
+                format!("a call with anything that `{name}` does not list passes this rule");
+            let help = format!("list what is allowed, and use `not_{name}` or a `require` rule");
+            let place = condition.value.get("op").unwrap_or(condition.value);
+            findings.warning(code::WARN_PARSED_DENYLIST, place, message, help);
+        }
+    }
+}
+
 /// Lints one tool's rules, and charges the comparisons to `left`.
 pub(super) fn lint<'d>(
     findings: &mut Findings<'d>,
@@ -289,6 +304,7 @@ fn unguarded<'d>(
                 one.read.test,
                 Predicate::Exists(_) | Predicate::Has(_) | Predicate::NotKnown(_)
             ) || guarded(&one.read.path)
+                || one.read.parsed().is_some_and(|test| test.is_on_root)
         });
         if !asks {
             let known = open
@@ -346,7 +362,16 @@ fn instead(condition: Placed<'_, Condition>, path: &str, asks: bool) -> String {
         Op::NotRegex => Some("regex"),
         Op::NotUrlIn => Some("url_in"),
         Op::NotPathIn => Some("path_in"),
-        Op::Exists | Op::Has | Op::NotKnown | Op::Integer | Op::PathIn | Op::UrlIn => None,
+        Op::NotSql => Some("sql"),
+        Op::NotShell => Some("shell"),
+        Op::Exists
+        | Op::Has
+        | Op::NotKnown
+        | Op::Integer
+        | Op::PathIn
+        | Op::UrlIn
+        | Op::Sql
+        | Op::Shell => None,
     };
     let raw = condition.value.get("value").map(Value::raw);
     let short = raw.filter(|raw| raw.len() <= 40 && !raw.contains('\n'));

@@ -88,3 +88,16 @@ impl TextMeaning {
         }
     }
 }
+
+/// Suggests `shell` or `sql` in place of a pattern, if one fits, as the end of a help text.
+pub(super) fn parsing_alternative(path: &Path, pattern: &str) -> &'static str {
+    if TextMeaning::of(path, pattern) == TextMeaning::Command {
+        "; or use `shell`, which parses the command"
+    } else if path.text.ends_with("sql")
+        || pattern.to_ascii_lowercase().contains("select") && path.text.ends_with("query")
+    {
+        "; or use `sql`, which parses the statement"
+    } else {
+        ""
+    }
+}
