@@ -24,6 +24,7 @@ mod listen;
 mod load;
 mod misconfiguration;
 mod ownership;
+mod parsed_conditions;
 mod published;
 mod refusals;
 mod resumed;

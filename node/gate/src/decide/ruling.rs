@@ -64,6 +64,8 @@ pub(crate) struct UnrecordedTexts {
     pub(crate) message: Option<String>,
     /// Names the arguments to drop or add.
     pub(crate) hint: Option<String>,
+    /// The offending part of a statement or command, for each rule that may deny the call.
+    pub(crate) objections: Vec<(u32, String)>,
 }
 
 impl CallDecision {
@@ -73,7 +75,9 @@ impl CallDecision {
         arguments: Option<Value<'_>>,
         pinned: &PinnedTool,
     ) -> Self {
-        let mut ruled = match policy.decide_pinned(tool, arguments, pinned.pin()) {
+        let verdict = policy.decide_pinned(tool, arguments, pinned.pin());
+        let objections = policy.objections(&verdict, tool, arguments);
+        let mut ruled = match verdict {
             Verdict::Allow(permit) => Self::allow(&permit),
             Verdict::Deny(cause) => {
                 let mut ruled = Self::deny(cause);
@@ -98,6 +102,9 @@ impl CallDecision {
                 ruled
             }
         };
+        if !objections.is_empty() {
+            ruled.unrecorded.get_or_insert_default().objections = objections;
+        }
         ruled.definition = pinned.hash;
         ruled
     }

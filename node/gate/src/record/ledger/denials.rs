@@ -22,17 +22,21 @@ pub(crate) struct DeniedCall {
     /// How long the call may be held for a decision.
     pub(crate) wait: Duration,
     hint: Option<String>,
+    objection: Option<String>,
     position: Option<Position>,
 }
 
 impl DeniedCall {
     pub(crate) fn refusal(&self) -> Refusal {
-        let advice = denial::advice(
+        let mut advice = denial::advice(
             &self.denial,
             false,
             self.hint.as_deref(),
             self.link.as_deref(),
         );
+        if let Some(objection) = &self.objection {
+            advice = format!("Reason: {objection}. {advice}");
+        }
         let position = self.position.clone().map(Box::new);
         if matches!(self.denial.by, DeniedBy::Lock(_)) {
             return Refusal::CallLocked { advice, position };
@@ -57,12 +61,12 @@ impl Ledger {
     ) -> AdmissionError {
         let (mut texts, mut refusals) = (texts.into_iter(), Vec::with_capacity(calls.len()));
         for (element, call) in elements.into_iter().zip(calls) {
-            let UnrecordedTexts { message, hint } = texts.next().unwrap_or_default();
+            let mut own = texts.next().unwrap_or_default();
             let ElementResult::Denied(mut denial) = element else {
                 refusals.push(Refusal::NotRun);
                 continue;
             };
-            denial.message = message.or(denial.message);
+            denial.message = own.message.take().or(denial.message);
             call.note_record(denial.index, denial.frame);
             if denial.is_over_budget {
                 self.uncaptured
@@ -72,12 +76,17 @@ impl Ledger {
                 (DeniedBy::Lock(_), None) => Refusal::Locked,
                 (_, None) => Refusal::MethodDenied {
                     method: call.method().to_owned(),
-                    advice: denial::advice(&denial, call.task().is_some(), hint.as_deref(), None),
+                    advice: denial::advice(
+                        &denial,
+                        call.task().is_some(),
+                        own.hint.as_deref(),
+                        None,
+                    ),
                 },
                 (DeniedBy::Policy(Cause::Hidden), Some(tool)) => Refusal::Hidden {
                     tool: tool.name.to_string(),
                 },
-                (_, Some(_)) => match self.denied_call(grant, denial, hint) {
+                (_, Some(_)) => match self.denied_call(grant, denial, own) {
                     denied if denied.wait.is_zero() => denied.refusal(),
                     // A call in a batch has no approval request, so this is the only call.
                     denied => return AdmissionError::Pending(Box::new(denied)),
@@ -87,7 +96,8 @@ impl Ledger {
         AdmissionError::Each(refusals)
     }
 
-    fn denied_call(&self, grant: &Grant, denial: Denial, hint: Option<String>) -> DeniedCall {
+    fn denied_call(&self, grant: &Grant, denial: Denial, texts: UnrecordedTexts) -> DeniedCall {
+        let objection = texts.objections.into_iter().find(|(row, _)| matches!(denial.by, DeniedBy::Policy(Cause::Rule { rule, .. }) if rule == *row));
         self.replica.read(|state| {
             let pending = denial
                 .request
@@ -100,7 +110,8 @@ impl Ledger {
             DeniedCall {
                 link: request.and_then(|request| self.confirmation_link(state, request)),
                 wait: Duration::from_secs(wait_seconds.into()),
-                hint: hint.or_else(of_values),
+                hint: texts.hint.or_else(of_values),
+                objection: objection.map(|(_, text)| text),
                 position: self.position(denial.call, denial.index, denial.frame),
                 denial,
             }
