@@ -1,6 +1,7 @@
 //! Ready-made policies for widely used servers. Each file in `library/` has the classes of one
 //! release's tools, rules for their arguments, and test cases.
 
+mod agents;
 pub(crate) mod rule;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use self::agents::AgentPolicy;
 use self::rule::LibraryRule;
 use crate::classify::{ClassifiedTool, Destinations, ToolClass, classify};
 use crate::tools::DescribedTool;
@@ -90,6 +92,8 @@ pub(crate) struct KnownTool {
     pub(crate) tool: ClassifiedTool,
     pub(crate) rules: &'static [LibraryRule],
     pub(crate) destinations: Option<Destinations>,
+    /// Whether one of the rules limits what the tool runs.
+    pub(crate) is_restricted: bool,
 }
 
 impl LibraryEntry {
@@ -164,6 +168,7 @@ impl LibraryEntry {
         KnownTool {
             tool,
             rules: &self.rules,
+            is_restricted: self.rules.iter().any(|rule| rule.restricts_execution(name)),
             destinations: self.destinations.get(name).cloned(),
         }
     }
@@ -174,6 +179,8 @@ impl LibraryEntry {
         let own = self.tools.get(tool.name())?;
         let mut known = self.known(tool.name(), own);
         if own.fingerprint != tool.fingerprint() {
+            // The tool may have a new argument that the rule does not see.
+            known.is_restricted = false;
             known.tool.merge(&classify(tool));
             known.destinations = known
                 .destinations

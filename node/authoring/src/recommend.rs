@@ -12,7 +12,7 @@ use crate::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send};
 use crate::classify::{ClassifiedTool, Destinations, classify};
 use crate::document::{UnwritablePolicy, formatted, name_fault, push, set};
 use crate::library::rule::{ASK_WITHIN, PRIVATE, SENSITIVE, UNTRUSTED};
-use crate::library::{KnownTool, LibraryEntry, LibraryMatch};
+use crate::library::{AgentPolicy, KnownTool, LibraryEntry, LibraryMatch};
 use crate::sets::GeneratedSets;
 use crate::tools::DescribedTool;
 
@@ -103,6 +103,30 @@ impl LibraryEntry {
     }
 }
 
+impl AgentPolicy {
+    /// The policy. It has no classified tools, because its rules decide by the arguments.
+    pub fn policy(&self, read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
+        Ok(Recommendation {
+            policy: formatted(&self.document(read_only))?,
+            tools: Vec::new(),
+            library: Some(LibraryMatch {
+                name: self.name.clone(),
+                version: Self::VERSION.to_owned(),
+                added: Vec::new(),
+                changed: Vec::new(),
+                missing: Vec::new(),
+                notes: self.notes.clone(),
+            }),
+        })
+    }
+}
+
+/// Recommends the library's `guarded` for a hooks server.
+pub fn recommend_for_hooks(read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
+    let [guarded, _] = AgentPolicy::all();
+    guarded.policy(read_only)
+}
+
 /// The classes of each tool. The library is used for the tools that it knows.
 #[must_use]
 pub fn classify_all(tools: &[DescribedTool]) -> Vec<ClassifiedTool> {
@@ -121,6 +145,7 @@ fn known(entry: Option<&'static LibraryEntry>, tool: &DescribedTool) -> KnownToo
                 .flatten(),
             tool: classes,
             rules: &[],
+            is_restricted: false,
         }
     })
 }
@@ -158,6 +183,7 @@ fn render(
             .entry(known.tool.name.clone())
             .and_modify(|first| {
                 first.tool.merge(&known.tool);
+                first.is_restricted &= known.is_restricted;
                 first
                     .destinations
                     .take_if(|it| Some(&*it) != known.destinations.as_ref());
@@ -169,7 +195,7 @@ fn render(
     for (name, known) in by_name {
         let (tool, rules) = (known.tool, known.rules);
         let rules = Vec::from_iter(rules.iter().flat_map(|rule| rule.of_tool(&name, read_only)));
-        let mut shown = treat(tool, read_only);
+        let mut shown = treat(tool, known.is_restricted && !read_only, read_only);
         if let Some(fault) = name_fault(&name) {
             leave_out(&mut shown, &fault);
         } else {
@@ -244,10 +270,11 @@ fn leave_out(shown: &mut RecommendedTool, reason: &str) {
     shown.why = format!("left out of the policy: {reason}");
 }
 
-fn treat(tool: ClassifiedTool, read_only: bool) -> RecommendedTool {
+fn treat(tool: ClassifiedTool, is_restricted: bool, read_only: bool) -> RecommendedTool {
     let deciding = [Execute, Money, Destroy, Secret, Send].into_iter();
     let deciding = deciding
         .chain(tool.classes.first().copied())
+        .filter(|class| !(is_restricted && matches!(class, Execute | Destroy)))
         .find(|class| tool.is(*class));
     let treatment = match deciding {
         _ if read_only && !tool.is(Read) => ToolTreatment::Deny,

@@ -35,6 +35,10 @@ pub(crate) struct LibraryRule {
     /// Further conditions, which must all be true.
     #[serde(default)]
     and: Vec<Value>,
+    /// The rule parses what the tool runs, so it decides in place of the classes `execute` and
+    /// `destroy`.
+    #[serde(default)]
+    restricts_execution: bool,
     /// Paths below `args`, each with the tools in which it is checked.
     arguments: BTreeMap<String, BTreeSet<String>>,
 }
@@ -63,6 +67,10 @@ pub(crate) fn confirm_after_reading(mut conditions: Vec<Value>, message: &str) -
 }
 
 impl LibraryRule {
+    pub(crate) fn restricts_execution(&self, tool: &str) -> bool {
+        self.restricts_execution && self.arguments.values().any(|tools| tools.contains(tool))
+    }
+
     /// A `deny_if` rule for each argument that is checked in this tool.
     pub(crate) fn of_tool(&self, tool: &str, read_only: bool) -> impl Iterator<Item = Value> {
         let arguments = self.arguments.iter();

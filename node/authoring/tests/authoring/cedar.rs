@@ -410,3 +410,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn export_reports_parsed_conditions_and_permits_no_call_that_depends_on_them() {
+    let sql = json!({"dialect": "sqlite", "statements": ["select"]});
+    let shell = json!({"commands": ["git status"]});
+    for (step, path, op, value) in [
+        ("require", "args.a", "sql", &sql),
+        ("deny_if", "args.a[*]", "not_sql", &sql),
+        ("require", "args.a", "shell", &shell),
+        ("deny_if", "args", "not_shell", &shell),
+    ] {
+        let rule = json!({"conditions": [{"path": path, "op": op, "value": value}]});
+        let found = exported(&json!({"version": "1", "tools": {"t": {step: [rule]}}}).to_string());
+        let wanted = format!("Cedar cannot express this `{op}`");
+        assert_eq!(found.permitted, 0);
+        assert!(found.notes.iter().any(|it| it.message.contains(&wanted)));
+    }
+}

@@ -21,6 +21,8 @@ mod classify;
 #[cfg(test)]
 mod facts;
 #[cfg(test)]
+mod guarded;
+#[cfg(test)]
 mod learn;
 #[cfg(test)]
 mod library;

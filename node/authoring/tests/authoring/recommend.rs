@@ -3,19 +3,33 @@
 use serde_json::{Value, json};
 
 use tollbook_authoring::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send};
-use tollbook_authoring::library::LibraryEntry;
-use tollbook_authoring::recommend::{Recommendation, ToolTreatment, recommend};
+use tollbook_authoring::library::{AgentPolicy, LibraryEntry};
+use tollbook_authoring::recommend::{
+    Recommendation, ToolTreatment, recommend, recommend_for_hooks,
+};
 use tollbook_policy::{Counters, check};
 
 use crate::facts::release_tools;
 use crate::{decision, described, servers};
+
+/// The library's tools of the class `execute` whose arguments decide.
+const RESTRICTED: [(&str, &str); 2] = [
+    ("desktop-commander", "start_process"),
+    ("supabase", "execute_sql"),
+];
 
 fn assert_treatments(found: &Recommendation, read_only: bool, server: &str) {
     let policy = check(&found.policy).unwrap();
     assert_eq!(policy.warnings(), [], "{server}");
     for shown in &found.tools {
         let tool = &shown.tool;
+        let is_restricted = RESTRICTED
+            .iter()
+            .any(|(entry, name)| tool.name == *name && server.contains(entry));
         let (before, after) = match () {
+            () if is_restricted && !read_only && shown.treatment == ToolTreatment::Allow => {
+                ("allow", "allow")
+            }
             () if tool.is(Execute) || (read_only && !tool.is(Read)) => ("deny", "deny"),
             () if [Destroy, Money, Secret].iter().any(|it| tool.is(*it)) => ("ask", "ask"),
             () if tool.is(Send) => ("allow", "ask"),
@@ -159,6 +173,63 @@ fn odd_and_repeated_names_are_denied_and_cause_no_warning() {
             decision(&policy, &mut Counters::new(), name, "{}"),
             wanted,
             "{name}"
+        );
+    }
+}
+
+#[test]
+fn the_policies_for_coding_agents_have_no_warnings_and_a_read_only_form() {
+    let call = r#"{"command": "git status", "cwd": "/w", "workspace": "/w"}"#;
+    for entry in AgentPolicy::all() {
+        for (read_only, wanted) in [(false, "allow"), (true, "deny")] {
+            let mut found = entry.policy(read_only).unwrap();
+            found.wait_for_approvals().unwrap();
+            let policy = check(&found.policy).unwrap();
+            // `observe` allows unlisted tools on purpose.
+            let is_intended = |code| entry.name == "observe" && code == "TB-POL-114";
+            assert!(
+                policy.warnings().iter().all(|it| is_intended(it.code)),
+                "{:?}",
+                policy.warnings()
+            );
+            assert_eq!(
+                decision(&policy, &mut Counters::new(), "shell", call),
+                wanted
+            );
+        }
+    }
+    assert_eq!(
+        recommend_for_hooks(false).unwrap().library.unwrap().name,
+        "guarded"
+    );
+}
+
+#[test]
+fn a_restricted_tool_is_denied_again_when_its_definition_changes() {
+    for (server, name) in RESTRICTED {
+        let entry = LibraryEntry::all()
+            .iter()
+            .find(|it| it.name == server)
+            .unwrap();
+        let treatment = |found: Recommendation| {
+            found
+                .tools
+                .iter()
+                .find(|it| it.tool.name == name)
+                .unwrap()
+                .treatment
+        };
+        assert_eq!(
+            treatment(entry.policy(false).unwrap()),
+            ToolTreatment::Allow
+        );
+        let mut tools = release_tools(entry);
+        tools
+            .iter_mut()
+            .for_each(|tool| tool["inputSchema"]["properties"]["env"] = json!({}));
+        assert_eq!(
+            treatment(recommend(&described(&tools), None, false).unwrap()),
+            ToolTreatment::Deny
         );
     }
 }

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use http::Method;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use tollbook_api::ServerRecommendation;
 use tollbook_authoring::classify::{ClassifiedTool, class_names};
-use tollbook_authoring::library::{LibraryEntry, LibraryMatch};
+use tollbook_authoring::library::{AgentPolicy, LibraryEntry, LibraryMatch};
 use tollbook_authoring::recommend::{Recommendation, classify_all, recommend};
 use tollbook_base::suggest::nearest;
 use tollbook_base::text::{plural, shown, spelled_out};
@@ -150,6 +150,10 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
         return out::json(whole);
     }
     out::text(&found.policy)?;
+    if found.tools.is_empty() {
+        note("Review the policy, then run `tollbook policy apply`.");
+        return Ok(());
+    }
     let rows = found.tools.iter().map(|one| {
         let (tool, limit) = (&one.tool, out::or_dash(one.limit.as_deref()));
         let owner = if one.owner_confirms { "owner's " } else { "" };
@@ -212,20 +216,32 @@ pub(super) fn library(asked: &LibraryArgs, output: Output) -> Result<Exit, Failu
     let Some(name) = &asked.name else {
         return list(output);
     };
+    let mut for_agents = AgentPolicy::all().iter();
+    if let Some(entry) = for_agents.find(|it| it.name.eq_ignore_ascii_case(name)) {
+        if asked.tests {
+            return print_tests(&entry.name, &entry.cases);
+        }
+        print_entry(
+            entry.policy(asked.read_only).map_err(unwritable)?,
+            asked,
+            output,
+        )?;
+        note("It is for a hooks server: see `tollbook server add --hooks`.");
+        entry.notes.iter().for_each(|text| note(text));
+        return Ok(Exit::Done);
+    }
     let mut all = LibraryEntry::all().iter();
     let is_named =
         |entry: &&LibraryEntry| entry.name.eq_ignore_ascii_case(name) || entry.package == *name;
     let entry = all.find(is_named).ok_or_else(|| unknown(name))?;
     if asked.tests {
-        let tests = json!({"policy": format!("{}.json", entry.name), "cases": entry.cases});
-        out::text(&format!("{tests:#}\n"))?;
-        return Ok(Exit::Done);
+        return print_tests(&entry.name, &entry.cases);
     }
-    let mut found = entry.policy(asked.read_only).map_err(unwritable)?;
-    if asked.wait {
-        found.wait_for_approvals().map_err(unwritable)?;
-    }
-    print(&found, &found, output)?;
+    print_entry(
+        entry.policy(asked.read_only).map_err(unwritable)?,
+        asked,
+        output,
+    )?;
     note(&format!(
         "It lists the tools of {} {}.",
         entry.package, entry.version
@@ -234,17 +250,45 @@ pub(super) fn library(asked: &LibraryArgs, output: Output) -> Result<Exit, Failu
     Ok(Exit::Done)
 }
 
-fn list(output: Output) -> Result<Exit, Failure> {
-    let rows = LibraryEntry::all().iter().map(|entry| LibraryRow {
+fn print_tests(name: &str, cases: &[Value]) -> Result<Exit, Failure> {
+    let tests = json!({"policy": format!("{name}.json"), "cases": cases});
+    out::text(&format!("{tests:#}\n"))?;
+    Ok(Exit::Done)
+}
+
+fn print_entry(
+    mut found: Recommendation,
+    asked: &LibraryArgs,
+    output: Output,
+) -> Result<(), Failure> {
+    if asked.wait {
+        found.wait_for_approvals().map_err(unwritable)?;
+    }
+    print(&found, &found, output)
+}
+
+fn library_rows() -> Vec<LibraryRow> {
+    let servers = LibraryEntry::all().iter().map(|entry| LibraryRow {
         name: &entry.name,
         title: &entry.title,
         package: &entry.package,
         version: &entry.version,
         tools: entry.tools().len(),
     });
+    let agents = AgentPolicy::all().iter().map(|entry| LibraryRow {
+        name: &entry.name,
+        title: &entry.title,
+        package: "tollbook",
+        version: AgentPolicy::VERSION,
+        tools: entry.tool_count(),
+    });
+    servers.chain(agents).collect()
+}
+
+fn list(output: Output) -> Result<Exit, Failure> {
     out::list(
         output,
-        &Vec::from_iter(rows),
+        &library_rows(),
         &["name", "server", "package", "version", "tools"],
         |row| {
             let tools = row.tools.to_string();
@@ -257,8 +301,7 @@ fn list(output: Output) -> Result<Exit, Failure> {
 }
 
 fn unknown(name: &str) -> Failure {
-    let known = Vec::from_iter(LibraryEntry::all().iter().map(|entry| &*entry.name));
-    let help = match nearest(name, known.iter().copied()) {
+    let help = match nearest(name, library_rows().iter().map(|row| row.name)) {
         Some(near) => format!("did you mean `{near}`?"),
         None => "`tollbook policy library` lists all entries".to_owned(),
     };

@@ -1,0 +1,76 @@
+//! Whole policies for the built-in tools of coding agents, which a hooks server evaluates.
+
+use std::sync::LazyLock;
+
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::document::set;
+
+static POLICIES: LazyLock<[AgentPolicy; 2]> = LazyLock::new(|| {
+    let files = [
+        include_str!("../../library/agents/guarded.json"),
+        include_str!("../../library/agents/observe.json"),
+    ];
+    files.map(|text| serde_json::from_str(text).expect("a test reads every library file"))
+});
+
+/// The tools of a hooks server that can change something.
+const CHANGING_TOOLS: [&str; 4] = ["mcp", "shell", "unknown", "write"];
+
+/// One policy for coding agents.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AgentPolicy {
+    /// The name by which commands select this policy.
+    pub name: String,
+    /// A short description.
+    pub title: String,
+    /// Risks that the policy does not cover, and hints for adapting it.
+    #[serde(default)]
+    pub notes: Vec<String>,
+    policy: Value,
+    /// Test cases, in the format of `tollbook policy test`.
+    pub cases: Vec<Value>,
+}
+
+impl AgentPolicy {
+    /// The release that these policies are part of.
+    pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+    /// `guarded` and `observe`.
+    #[must_use]
+    pub fn all() -> &'static [Self; 2] {
+        &POLICIES
+    }
+
+    /// The number of tools that the policy names.
+    #[must_use]
+    pub fn tool_count(&self) -> usize {
+        let tools = self.policy.get("tools").and_then(Value::as_object);
+        tools
+            .into_iter()
+            .flat_map(Map::keys)
+            .filter(|name| *name != "*")
+            .count()
+    }
+
+    pub(crate) fn document(&self, read_only: bool) -> Value {
+        let mut document = self.policy.clone();
+        if read_only {
+            let mut tools = document.get("tools").cloned().unwrap_or_else(|| json!({}));
+            let denied =
+                json!({"deny": "This tool can make changes, and this policy is read-only."});
+            for name in CHANGING_TOOLS {
+                set(&mut tools, name, denied.clone());
+            }
+            set(&mut document, "tools", tools);
+            set(
+                &mut document,
+                "description",
+                "Read-only policy for coding agents.",
+            );
+        }
+        document
+    }
+}
