@@ -171,7 +171,7 @@ impl Policy {
     }
 
     /// The offending part of a SQL statement or shell command, for each row of [`Self::rules`] that
-    /// denies the call or may still do so. The texts quote the call, so only its caller may see them.
+    /// denies the call or may still do so. The texts quote the call, so they are for its caller.
     #[inline]
     pub fn objections(
         &self,

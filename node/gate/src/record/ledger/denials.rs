@@ -97,7 +97,9 @@ impl Ledger {
     }
 
     fn denied_call(&self, grant: &Grant, denial: Denial, texts: UnrecordedTexts) -> DeniedCall {
-        let objection = texts.objections.into_iter().find(|(row, _)| matches!(denial.by, DeniedBy::Policy(Cause::Rule { rule, .. }) if rule == *row));
+        let is_cause =
+            |row| matches!(denial.by, DeniedBy::Policy(Cause::Rule { rule, .. }) if rule == row);
+        let objection = texts.objections.into_iter().find(|(row, _)| is_cause(*row));
         self.replica.read(|state| {
             let pending = denial
                 .request
