@@ -3,7 +3,8 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use crate::objection::{ShellObjection, ShellResult, forbidden, quoted, unknown};
+use crate::limits;
+use crate::objection::{ShellObjection, ShellResult, forbidden, over_limit, quoted, unknown};
 use crate::synopsis::{
     ANY_FLAG, ANY_GLOB, ArgumentSlot, FlagList, ListedFlag, NUMBER_FLAG, SlotKind, Synopsis,
 };
@@ -18,6 +19,7 @@ pub(crate) struct ArgumentBinding<'a> {
     pub(crate) empty_paths: Option<&'a ArgumentSlot>,
     /// How many subcommands matched.
     pub(crate) subcommands: usize,
+    pub(crate) short_flags: usize,
 }
 
 impl<'a> ArgumentBinding<'a> {
@@ -28,6 +30,7 @@ impl<'a> ArgumentBinding<'a> {
             values: Vec::new(),
             empty_paths: None,
             subcommands: 0,
+            short_flags: 0,
         }
     }
 
@@ -133,7 +136,11 @@ impl<'a> ArgumentBinding<'a> {
         }
     }
 
-    fn flag(&mut self, flags: &'a FlagList, word: ShellWord<'a>) -> ShellResult {
+    fn flag(&mut self, flags: &'a FlagList, mut word: ShellWord<'a>) -> ShellResult {
+        // If no file is named like a flag, `--include=*.rs` stays as it is.
+        if word.form == WordForm::Glob && flags.has(ANY_GLOB) {
+            word.form = WordForm::Literal;
+        }
         let known = word.prefix();
         let letters = known.get(1..).unwrap_or_default();
         if word.is_literal()
@@ -167,6 +174,10 @@ impl<'a> ArgumentBinding<'a> {
     fn cluster(&mut self, flags: &'a FlagList, word: ShellWord<'a>) -> ShellResult {
         let (known, has_any_flag) = (word.prefix(), flags.has(ANY_FLAG));
         for (at, letter) in known.char_indices().skip(1) {
+            self.short_flags += 1;
+            if self.short_flags > limits::SHORT_FLAGS {
+                return Err(over_limit(limits::SHORT_FLAGS, "short flags"));
+            }
             let name = format!("-{letter}");
             let end = at + letter.len_utf8();
             match flags.listed.get(&name).filter(|_| letter != '-') {

@@ -11,6 +11,10 @@ use crate::synopsis::{ArgumentSlot, SlotKind, Synopsis};
 use crate::word::{ShellWord, assigned_name, joined};
 use crate::{builtins, limits};
 
+/// The steps for trying a synopsis, and for looking up a short flag.
+const ATTEMPT_STEPS: usize = 256;
+const SHORT_FLAG_STEPS: usize = 16;
+
 #[derive(Clone, Copy)]
 pub(crate) struct ProgramCall<'a> {
     pub(crate) words: &'a [ShellWord<'a>],
@@ -27,7 +31,7 @@ impl ShellCheck<'_> {
             return Err(over_limit(limits::DEPTH, "levels of nesting"));
         }
         let program = builtins::check(call.words)?;
-        let bytes: usize = call.words.iter().map(|word| word.source.len()).sum();
+        let bytes: usize = call.words.iter().map(|word| word.text.len()).sum();
         let mut closest = (None, forbidden(program, "is not an allowed program"));
         self.spend(self.rule.commands.len())?;
         for synopsis in &self.rule.commands {
@@ -45,6 +49,7 @@ impl ShellCheck<'_> {
                     self.values(synopsis, &binding, call)
                         .map_err(|objection| (2, objection))
                 });
+            self.spend(ATTEMPT_STEPS + binding.short_flags * SHORT_FLAG_STEPS)?;
             let Err((stage, objection)) = result else {
                 return Ok(());
             };
@@ -57,8 +62,6 @@ impl ShellCheck<'_> {
                 closest = (progress, objection);
             }
         }
-        // A synopsis that ran out of steps might have matched.
-        self.spend(0)?;
         Err(closest.1)
     }
 

@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 
-const QUOTED_CHARS: usize = 80;
+pub(crate) const QUOTED_CHARS: usize = 80;
 
 /// The first part of a command line that the rule does not allow, or that is not understood.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-use crate::objection::{ShellObjection, ShellResult, unknown};
+use crate::objection::{QUOTED_CHARS, ShellObjection, ShellResult, unknown};
 
 pub(crate) const WILDCARDS: [char; 4] = ['*', '?', '[', ']'];
 
@@ -68,10 +68,14 @@ impl<'a> ShellWord<'a> {
     }
 }
 
-/// The words as they were written.
+/// The words as they were written, as far as a message shows them.
 pub(crate) fn joined(words: &[ShellWord<'_>]) -> String {
     let parts = words.iter().flat_map(|word| [" ", word.source]);
-    parts.skip(1).collect()
+    parts
+        .skip(1)
+        .flat_map(str::chars)
+        .take(QUOTED_CHARS + 1)
+        .collect()
 }
 
 /// Whether the text can name a shell variable.

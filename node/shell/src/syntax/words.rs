@@ -184,7 +184,8 @@ fn check_braces(source: &str, unquoted: &str) -> ShellResult {
 /// Whether the character separates words in some locale. The list does not follow Unicode's
 /// versions.
 fn is_wide_space(c: char) -> bool {
-    matches!(c, '\u{a0}' | '\u{1680}' | '\u{2000}'..='\u{200b}' | '\u{2028}'..='\u{202f}' | '\u{205f}' | '\u{3000}')
+    matches!(c, '\u{a0}' | '\u{1680}' | '\u{205f}' | '\u{3000}')
+        || matches!(c, '\u{2000}'..='\u{200b}' | '\u{2028}'..='\u{202f}')
 }
 
 fn expansion(start: &str) -> ShellObjection {
