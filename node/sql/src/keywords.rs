@@ -26,7 +26,7 @@ pub(crate) fn keyword(word: &str, dialect: SqlDialect) -> Keyword {
     let keyword = keyword_of(&Token::make_keyword(word));
     match (dialect, keyword) {
         // The parser lacks some forms of these operators, or copies their left operand, which
-        // takes quadratic time. Another operator with the same operands gives the same verdict.
+        // takes quadratic time. Another operator with the same operands gives the same decision.
         (SqlDialect::Sqlite, Keyword::GLOB | Keyword::MATCH | Keyword::REGEXP) => Keyword::LIKE,
         (SqlDialect::MySql, Keyword::DIV | Keyword::MOD) => Keyword::XOR,
         (SqlDialect::Postgres | SqlDialect::Sqlite, _) if word.eq_ignore_ascii_case("isnull") => {

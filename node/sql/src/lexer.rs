@@ -318,7 +318,7 @@ fn postgres_operator(text: &str) -> Option<&str> {
 }
 
 /// The token for a built-in operator. Those that only combine two values share tokens, because
-/// their meaning does not affect a verdict.
+/// their meaning does not affect a decision.
 fn operator(symbol: &str, dialect: SqlDialect) -> Option<Token> {
     Some(match (symbol, dialect) {
         ("+", _) => Token::Plus,

@@ -6,8 +6,8 @@
 //! 3. `parser` has `sqlparser` build the tree of a query or a change, with bounded work and stack.
 //! 4. `tree` compares every node with the rule.
 //!
-//! Recorded decisions are repeated years later, so a verdict must never change. That includes the
-//! limits and the lists of keywords and functions. `tests/sql/verdicts.txt` has examples.
+//! Recorded decisions are repeated years later, so a decision must never change. That includes the
+//! limits and the lists of keywords and functions. `tests/sql/decisions.txt` has examples.
 #![no_std]
 
 extern crate alloc;

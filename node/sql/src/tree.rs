@@ -149,7 +149,7 @@ impl SqlVisitor<'_> {
         for lock in &query.locks {
             let clause = match lock.lock_type {
                 LockType::Share => "FOR SHARE",
-                _ => "FOR UPDATE",
+                LockType::Update => "FOR UPDATE",
             };
             self.rule.check_clause(Kind::Update, clause)?;
         }

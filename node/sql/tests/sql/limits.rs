@@ -4,7 +4,7 @@ use std::thread;
 
 use tollbook_sql::SqlDialect;
 
-use crate::verdicts::rule;
+use crate::decisions::rule;
 
 /// Threads have 2 MiB by default.
 const STACK_BYTES: usize = 128 * 1024;

@@ -1,4 +1,4 @@
-//! The verdicts that every release must repeat.
+//! The decisions that every release must repeat.
 
 use tollbook_sql::{SqlDialect, SqlNames, SqlRule, SqlStatementKind};
 
@@ -23,9 +23,9 @@ pub(crate) fn rule(dialect: SqlDialect, text: &str) -> SqlRule {
 }
 
 #[test]
-fn the_verdicts_are_unchanged() {
+fn the_decisions_are_unchanged() {
     let (mut current, mut count, mut changed) = ("", 0, Vec::new());
-    let lines = include_str!("verdicts.txt").lines();
+    let lines = include_str!("decisions.txt").lines();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (expected, text) = line.split_once(' ').unwrap();
         if expected == "rule" {
@@ -33,8 +33,8 @@ fn the_verdicts_are_unchanged() {
             continue;
         }
         let text: String = serde_json::from_str(text).unwrap_or_else(|_| text.into());
-        let verdicts = SqlDialect::NAMED.map(|(_, dialect)| rule(dialect, current).check(&text));
-        let actual = String::from_iter(verdicts.iter().map(|verdict| match verdict {
+        let decisions = SqlDialect::NAMED.map(|(_, dialect)| rule(dialect, current).check(&text));
+        let actual = String::from_iter(decisions.iter().map(|decision| match decision {
             Ok(()) => 'T',
             Err(objection) if objection.is_indeterminate => '?',
             Err(_) => 'F',
