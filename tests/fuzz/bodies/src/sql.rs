@@ -24,16 +24,19 @@ pub fn sql(data: &[u8]) {
             tables: None,
             ..narrow.clone()
         };
-        let verdicts = [narrow.check(&text), wide.check(&text)];
-        for objection in verdicts.iter().filter_map(|verdict| verdict.as_ref().err()) {
+        let decisions = [narrow.check(&text), wide.check(&text)];
+        for objection in decisions
+            .iter()
+            .filter_map(|decision| decision.as_ref().err())
+        {
             let message = &objection.message;
             assert!(
                 message.len() < 600 && !message.contains(char::is_control),
                 "{message:?}"
             );
         }
-        if let [Ok(()), wide_verdict] = verdicts {
-            assert_eq!(wide_verdict, Ok(()), "{text:?}");
+        if let [Ok(()), wide_decision] = decisions {
+            assert_eq!(wide_decision, Ok(()), "{text:?}");
             assert_eq!(
                 narrow.check(&format!("/* ' */{text}\n-- '")),
                 Ok(()),
@@ -42,7 +45,7 @@ pub fn sql(data: &[u8]) {
             for tail in [
                 "; DELETE FROM t",
                 "; SELECT f()",
-                "UNION SELECT * FROM secret",
+                "UNION SELECT * FROM main.secret",
             ] {
                 assert!(
                     narrow.check(&format!("{text}\n{tail}")).is_err(),
