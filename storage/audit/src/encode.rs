@@ -373,6 +373,7 @@ fn intent_context(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.optional("conversation", record.context.conversation, ID_BYTES_MAX);
     w.optional("tool_call_id", record.context.tool_call_id, ID_BYTES_MAX);
     w.optional("task_of", record.context.task_of, ID_BYTES_MAX);
+    w.optional("reported", record.context.reported, WINDOW_BYTES_MAX);
 }
 
 fn payload(w: &mut RecordWriter<'_>, payload: Option<RecordedPayload<'_>>) {

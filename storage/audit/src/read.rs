@@ -546,6 +546,7 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
         c.optional("conversation")?;
         c.optional("tool_call_id")?;
         c.optional("task_of")?;
+        c.optional("reported")?;
     }
     Ok(())
 }

@@ -148,7 +148,7 @@ pub struct IntentRecord<'a> {
     pub context: RecordedContext<'a>,
 }
 
-/// The conversation and the task that a call belongs to.
+/// The conversation and the task that a call belongs to, and how the gateway learned of it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RecordedContext<'a> {
     /// As the client states it, or else the ID of the client's session.
@@ -157,7 +157,14 @@ pub struct RecordedContext<'a> {
     pub tool_call_id: Option<&'a str>,
     /// The call that started the task that this request is about.
     pub task_of: Option<&'a str>,
+    /// `hook` if the client reported the call and enforced the decision itself.
+    pub reported: Option<&'a str>,
 }
+
+/// The cause of the `detached` outcome that an allowed hook call gets at once.
+pub const NOT_REPORTED_CAUSE: &str = "not_reported";
+/// The cause of the late outcome that a client's hook reports.
+pub const HOOK_CAUSE: &str = "hook";
 
 /// How a call's sender was proven, and which key signs its receipt.
 #[derive(Clone, Copy, Debug)]

@@ -192,8 +192,10 @@ fn called(out: &mut dyn Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) -
     let policy = call.policy.as_ref();
     let policy = policy.map(|(name, revision)| format!("policy {name}, revision {revision}"));
     small(out, policy.as_deref())?;
+    small(out, call.remark())?;
     out.write_all(b"</td><td>")?;
     match &row.end {
+        Some(end) if end.is_not_reported() => out.write_all(b"not reported")?,
         Some(end) => {
             write!(out, "<span class=\"o\">{}</span>", esc(&end.status))?;
             small(out, end.cause.as_deref())?;

@@ -13,7 +13,7 @@ use blake3::Hasher;
 
 use super::row::{EvidenceRow, OutcomeFields};
 use super::{CHANGED, Evidence, each, parse};
-use crate::read::{IntentDecision, RecordKind, RecordView};
+use crate::read::{IntentDecision, RecordView};
 
 /// The receiver of report rows.
 pub(super) type Sink<'s> = dyn FnMut(&EvidenceRow<'_>) -> io::Result<()> + 's;
@@ -65,14 +65,19 @@ enum AwaitedOutcome {
 
 impl RowQueue<'_> {
     fn add(&mut self, index: u64, record: &str, view: &RecordView<'_>) {
-        let call = view.call.filter(|_| !view.late);
-        if view.kind == RecordKind::Outcome
-            && let Some(line) = call.and_then(|call| self.awaited.remove(call.raw()))
+        if let Some(call) = view.call
+            && let Some(&line) = self.awaited.get(call.raw())
+            && let Some(ended) = OutcomeFields::of_call(index, record, view)
         {
             self.sum.update(record.as_bytes());
+            // If no other outcome follows, the row has this one from the first pass.
+            if ended.is_not_reported() {
+                return;
+            }
+            self.awaited.remove(call.raw());
             let at = line.and_then(|line| usize::try_from(line - self.gone).ok());
             if let Some(line) = at.and_then(|at| self.queue.get_mut(at)) {
-                line.end = AwaitedOutcome::Known(Some(OutcomeFields::read(index, record)));
+                line.end = AwaitedOutcome::Known(Some(ended));
             }
             return;
         }

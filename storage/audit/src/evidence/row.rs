@@ -9,7 +9,7 @@ use std::vec::Vec;
 use super::show;
 use crate::read::fields::Fields;
 use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
-use crate::record::Micros;
+use crate::record::{HOOK_CAUSE, Micros, NOT_REPORTED_CAUSE};
 
 /// Columns of a table of rows, in order.
 pub(super) const COLUMNS: [&str; 30] = [
@@ -79,6 +79,8 @@ pub(super) struct IntentFields<'a> {
     pub(super) from: Option<Cow<'a, str>>,
     /// The earlier call that this one continues.
     pub(super) resumes: Option<Cow<'a, str>>,
+    /// Whether the client reported the call and enforced the decision.
+    is_reported: bool,
     pub(super) server: Cow<'a, str>,
     pub(super) method: Cow<'a, str>,
     pub(super) tool: Option<Cow<'a, str>>,
@@ -114,17 +116,34 @@ impl OutcomeFields {
     pub(super) fn read(index: u64, record: &str) -> Self {
         let fields = Fields::of(record);
         let text = |name| fields.text(name).map(|text| text.decode().into_owned());
+        let mut cause = text("cause").or_else(|| text("inspected"));
+        let not_reported = cause.take_if(|cause| cause == NOT_REPORTED_CAUSE);
         Self {
             index,
-            status: text("status").unwrap_or_default(),
-            cause: text("cause").or_else(|| text("inspected")),
+            status: not_reported.or_else(|| text("status")).unwrap_or_default(),
+            cause,
             bytes: fields.integer("bytes").unwrap_or(0),
             duration_us: fields.integer("duration_us").unwrap_or(0),
         }
     }
 
+    /// Reads an outcome that belongs in its call's row. A late outcome has a row of its own, unless
+    /// a hook reported it: that is how such calls ordinarily end.
+    pub(super) fn of_call(index: u64, record: &str, view: &RecordView<'_>) -> Option<Self> {
+        let ended = (view.kind == RecordKind::Outcome).then(|| Self::read(index, record))?;
+        (!view.late || ended.cause.as_deref() == Some(HOOK_CAUSE)).then_some(ended)
+    }
+
+    /// Whether this only stands in for the outcome that a hook may still report.
+    pub(super) fn is_not_reported(&self) -> bool {
+        self.status == NOT_REPORTED_CAUSE
+    }
+
     /// `ok (settle) after 900 µs, 17 bytes`
     pub(super) fn sentence(&self) -> String {
+        if self.is_not_reported() {
+            return "outcome not reported".into();
+        }
         let cause = self.cause.as_deref().map(|cause| format!(" ({cause})"));
         format!(
             "{}{} after {}, {}",
@@ -275,6 +294,7 @@ impl<'a> IntentFields<'a> {
             client: text("client").unwrap_or_default(),
             from: text("from"),
             resumes: text("resumes"),
+            is_reported: text("reported").is_some(),
             server: text("server_name").unwrap_or_default(),
             method: text("method").unwrap_or_default(),
             tool: text("tool"),
@@ -295,6 +315,12 @@ impl<'a> IntentFields<'a> {
     /// The tool, or the method if there is no tool.
     pub(super) fn target(&self) -> &str {
         self.tool.as_deref().unwrap_or(&self.method)
+    }
+
+    /// A caveat for calls that did not pass through the gateway.
+    pub(super) fn remark(&self) -> Option<&'static str> {
+        self.is_reported
+            .then_some("reported and enforced by the client")
     }
 
     /// `amount, charge_id, 2 more`
@@ -343,6 +369,7 @@ impl<'a> IntentFields<'a> {
             ),
             ("from", text(self.from.as_ref())),
             ("resumes", text(self.resumes.as_ref())),
+            ("detail", self.remark().map(|text| Cell::Text(text.into()))),
         ];
         present(cells)
     }

@@ -75,11 +75,13 @@ pub(super) struct EvidenceTotals {
     bytes: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct UnendedIntent {
     index: u64,
     /// The value of `EvidenceTotals::bytes` before this intent.
     bytes: u64,
+    /// A hook call's first outcome, which counts only if no other follows.
+    not_reported: Option<OutcomeFields>,
 }
 
 impl DecisionCounts {
@@ -189,9 +191,16 @@ impl EvidenceTotals {
 
     /// Call after the last record, to mark the open calls as having no outcome.
     pub(super) fn finish(&mut self) {
-        let open = core::mem::take(&mut self.open);
-        self.far
-            .extend(open.into_values().map(|open| (open.index, None)));
+        for open in core::mem::take(&mut self.open).into_values() {
+            self.stop_waiting(open);
+        }
+    }
+
+    fn stop_waiting(&mut self, open: UnendedIntent) {
+        if let Some(ended) = &open.not_reported {
+            self.ends.add(ended.status.clone(), IntentDecision::Allow);
+        }
+        self.far.insert(open.index, open.not_reported);
     }
 
     pub(super) fn calls(&self) -> DecisionCounts {
@@ -212,23 +221,30 @@ impl EvidenceTotals {
 
     /// Whether an outcome ends a call of this report.
     fn end(&mut self, index: u64, record: &str, view: &RecordView<'_>) -> bool {
-        let call = view.call.filter(|_| !view.late);
-        let Some(open) = call.and_then(|call| self.open.remove(call.raw())) else {
+        let Some(call) = view.call else { return false };
+        let Some(open) = self.open.get_mut(call.raw()) else {
+            return false;
+        };
+        let Some(ended) = OutcomeFields::of_call(index, record, view) else {
             return false;
         };
         self.sum.update(record.as_bytes());
-        let ended = OutcomeFields::read(index, record);
-        self.ends.add(ended.status.clone(), IntentDecision::Allow);
         if let Some(ledger) = view
             .grant
             .and_then(|grant| self.grants.get_mut(grant.raw()))
         {
-            ledger.ended += 1;
+            ledger.ended += u64::from(open.not_reported.is_none());
         }
         self.range.end = index + 1;
+        if ended.is_not_reported() {
+            open.not_reported = Some(ended);
+            return true;
+        }
+        self.ends.add(ended.status.clone(), IntentDecision::Allow);
         if self.bytes - open.bytes > WAITING_BYTES_MAX {
             self.far.insert(open.index, Some(ended));
         }
+        self.open.remove(call.raw());
         true
     }
 
@@ -272,12 +288,15 @@ impl EvidenceTotals {
                 .rules
                 .add(text("rule").unwrap_or_default().into_owned(), verdict),
             IntentDecision::Allow => {
-                let bytes = self.bytes;
-                let former = self
-                    .open
-                    .insert(call.raw().into(), UnendedIntent { index, bytes });
+                let open = UnendedIntent {
+                    index,
+                    bytes: self.bytes,
+                    not_reported: None,
+                };
                 // Only in an invalid log: the earlier intent with this ID gets no outcome.
-                self.far.extend(former.map(|open| (open.index, None)));
+                if let Some(former) = self.open.insert(call.raw().into(), open) {
+                    self.stop_waiting(former);
+                }
             }
         }
     }

@@ -150,5 +150,6 @@ fn facts_of(call: &IntentFields<'_>) -> Vec<std::string::String> {
     put("client", Some(&call.client));
     put("from", call.from.as_deref());
     put("resumes call", call.resumes.as_deref());
+    facts.extend(call.remark().map(Into::into));
     facts
 }

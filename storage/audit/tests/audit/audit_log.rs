@@ -165,6 +165,29 @@ impl AuditLog {
     }
 
     pub(crate) fn outcome(&mut self, call: &str, status: &str, late: bool) {
+        self.outcome_with_cause(call, status, None, late);
+    }
+
+    /// An allowed call that a hook announced, whose result is not yet reported.
+    fn hook_call(&mut self, call: &str) {
+        self.publish();
+        self.gs += 1;
+        let mut reported = intent(self.gs, Decision::Allow);
+        reported.context.reported = Some("hook");
+        self.entry(&[(Some(call), Record::Intent(reported))]);
+        self.outcome_with_cause(call, "detached", Some("not_reported"), false);
+    }
+
+    /// Three hook calls: the third and then the first report a result, the second never does.
+    pub(crate) fn hook_calls(&mut self) {
+        self.version = RecordVersion::Two;
+        (71..=73).for_each(|number| self.hook_call(&call_id(number)));
+        self.outcome_with_cause(&call_id(73), "tool_error", Some("hook"), true);
+        self.outcome_with_cause(&call_id(71), "ok", Some("hook"), true);
+        self.checkpoint();
+    }
+
+    fn outcome_with_cause(&mut self, call: &str, status: &str, cause: Option<&str>, late: bool) {
         self.gs += 1;
         let outcome = OutcomeRecord {
             inspection: Default::default(),
@@ -172,7 +195,7 @@ impl AuditLog {
             gs: self.gs,
             grant: "Gr4nt0000001",
             status,
-            cause: None,
+            cause,
             bytes: 17,
             duration_us: 900,
             refunds: &[],

@@ -499,3 +499,29 @@ fn invalid_report_arguments_are_a_usage_error() {
         assert!(output.stdout.is_empty());
     }
 }
+
+#[test]
+fn a_hook_call_has_one_row_and_is_no_exception_without_its_result() {
+    let mut audit_log = AuditLog::new();
+    audit_log.hook_calls();
+    assert_eq!(
+        outcome_of(&audit_log.verify()),
+        (VerificationResult::Valid, "")
+    );
+    let folder = Folder::of("hooks", &audit_log);
+    let evidence = report(&folder, &EvidenceQuery::default());
+    let csv = written(&evidence, Format::Csv);
+    assert_eq!(
+        column(&csv, "outcome"),
+        ["ok", "not_reported", "tool_error"]
+    );
+    let text = written(&evidence, Format::Text);
+    for total in ["3 ended, 0 open", "  ok: 1\n", "  not_reported: 1\n"] {
+        assert!(text.contains(total), "{text}");
+    }
+    for format in Format::ALL {
+        let text = written(&evidence, format);
+        assert_eq!(text.matches("enforced by the client").count(), 3, "{text}");
+        assert!(!text.contains("detached"), "{text}");
+    }
+}

@@ -82,3 +82,10 @@ fn a_log_with_readable_changes_has_its_golden_bytes() {
         &single_signer_text(&key().verifier()),
     );
 }
+
+#[test]
+fn a_log_with_hook_calls_has_its_golden_bytes() {
+    let mut audit_log = AuditLog::of_all_kinds(1);
+    audit_log.hook_calls();
+    assert_golden("hooks", &audit_log, &single_signer_text(&key().verifier()));
+}

@@ -67,6 +67,7 @@ fn longest_context(long: &str) -> IntentRecord<'_> {
             conversation: some,
             tool_call_id: some,
             task_of: some,
+            reported: some,
         },
         ..short_intent()
     }
