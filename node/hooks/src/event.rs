@@ -1,0 +1,241 @@
+//! One hook message, and the tool call or outcome that it reports.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde_json::json;
+use sha2::{Digest, Sha256};
+use thiserror::Error;
+use tollbook_policy::json::{self, Json, Kind, ParseError, ProfileLimits, Value};
+
+use crate::client::HookClient;
+use crate::tools::{BuiltInCall, ToolUse};
+use crate::{MAX_MESSAGE_BYTES, paths};
+
+const EVENT_FIELD: &str = "hook_event_name";
+
+/// Wide enough for a tool's result. The gateway applies its own limits to a call's arguments.
+const LIMITS: ProfileLimits = ProfileLimits {
+    document_bytes: MAX_MESSAGE_BYTES,
+    depth: 128,
+    nodes: 1_000_000,
+    ..ProfileLimits::CALL
+};
+
+/// Whether a message asks for a decision or reports an outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HookPhase {
+    Before,
+    After(HookStatus),
+}
+
+/// A call's outcome, according to the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HookStatus {
+    Ok,
+    Failed,
+    Cancelled,
+}
+
+/// Why a message cannot be read. The text never quotes the message.
+#[derive(Debug, Error)]
+pub enum HookError {
+    #[error("the hook message is not UTF-8")]
+    Encoding,
+    #[error("the hook message is not valid, unambiguous JSON: {0}")]
+    Json(ParseError),
+    #[error("the hook message is not a JSON object")]
+    NotAnObject,
+}
+
+/// A parsed hook message.
+pub struct HookEvent {
+    pub phase: HookPhase,
+    pub session: Option<String>,
+    pub tool_call: Option<String>,
+    /// The client's working directory, absolute and normalised. A call's own directory does not
+    /// change it, so a model cannot choose the session's workspace.
+    pub cwd: Option<String>,
+    client: HookClient,
+    message: Json,
+    call: BuiltInCall,
+}
+
+impl fmt::Debug for HookEvent {
+    /// Omits the arguments, which must not reach a log.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "HookEvent({:?}, {})", self.phase, self.tool())
+    }
+}
+
+impl HookEvent {
+    /// An unknown event counts as a call of the tool `unknown`. A message that reports an outcome
+    /// only has to be well-formed, because a tool's output can have any text.
+    pub fn parse(client: HookClient, body: &[u8]) -> Result<Self, HookError> {
+        let text = String::from_utf8_lossy(body);
+        let is_utf8 = matches!(text, Cow::Borrowed(_));
+        let message = json::parse_syntax(text.into_owned(), &LIMITS).map_err(|error| {
+            if is_utf8 {
+                HookError::Json(error)
+            } else {
+                HookError::Encoding
+            }
+        })?;
+        let root = message.root();
+        if root.kind() != Kind::Object {
+            return Err(HookError::NotAnObject);
+        }
+        let field = |key| {
+            root.get(key)
+                .and_then(Value::as_str)
+                .filter(|text| !text.is_empty())
+        };
+        let event = field(EVENT_FIELD).unwrap_or_default();
+        let is_after = client.after_events().contains(&&*event)
+            && root
+                .entries()
+                .filter(|(key, _)| key.is_str(EVENT_FIELD))
+                .count()
+                == 1;
+        if !is_after {
+            if !is_utf8 {
+                return Err(HookError::Encoding);
+            }
+            json::check_profile(&message, &LIMITS)
+                .map_err(|error| HookError::Json(error.into()))?;
+        }
+        let is_known = is_after || event == client.before_event();
+        let call = is_known.then(|| BuiltInCall::read(client, root)).flatten();
+        // For a patch that follows `cd`, Codex reports the patch's directory as `cwd`.
+        let cwd = field("workspace_cwd").or_else(|| field("cwd"));
+        Ok(Self {
+            phase: if is_after {
+                HookPhase::After(status(&event, root))
+            } else {
+                HookPhase::Before
+            },
+            session: field("session_id").map(Cow::into_owned),
+            tool_call: field("tool_use_id").map(Cow::into_owned),
+            cwd: cwd
+                .map(|cwd| paths::directory(&cwd))
+                .filter(|cwd| paths::is_resolved(cwd)),
+            client,
+            call: call.unwrap_or_else(|| BuiltInCall::unknown(root)),
+            message,
+        })
+    }
+
+    /// Whether the call goes to the MCP entry `server`, in a client whose users cannot override
+    /// the managed list of entries.
+    pub fn is_managed_mcp(&self, server: &str) -> bool {
+        let has_prefix = |server: &str| self.own_name().starts_with(&format!("mcp__{server}__"));
+        match (self.client, &self.call.usage) {
+            (HookClient::GeminiCli, _) => false,
+            (_, ToolUse::McpResources(named)) => named.as_ref().is_none_or(|name| name == server),
+            (HookClient::Codex, ToolUse::Mcp) => has_prefix(&server.replace('-', "_")),
+            (HookClient::ClaudeCode, ToolUse::Mcp) => {
+                let named = self.message.root().pointed("/mcp_server/name");
+                named.map_or_else(|| has_prefix(server), |name| name.is_str(server))
+            }
+            _ => false,
+        }
+    }
+
+    /// The tool's name in policies.
+    pub fn tool(&self) -> &'static str {
+        match self.call.usage {
+            ToolUse::Shell(_) => "shell",
+            ToolUse::Read(_) => "read",
+            ToolUse::Write(_) => "write",
+            ToolUse::Fetch(_) => "fetch",
+            ToolUse::Mcp | ToolUse::McpResources(_) => "mcp",
+            ToolUse::Agent => "agent",
+            ToolUse::Unknown => "unknown",
+        }
+    }
+
+    /// The arguments that a policy sees, as a JSON object. `workspace` is the session's first
+    /// [`Self::cwd`].
+    pub fn arguments(&self, workspace: Option<&str>) -> String {
+        let workspace = workspace.filter(|workspace| paths::is_resolved(workspace));
+        let mut fields = match &self.call.usage {
+            ToolUse::Shell(command) => vec![("command", json!(command))],
+            ToolUse::Read(all) | ToolUse::Write(all) => {
+                let relative: Vec<&str> = all
+                    .iter()
+                    .map(|path| workspace.map_or(&**path, |root| paths::relative(path, root)))
+                    .collect();
+                vec![("paths", json!(all)), ("workspace_paths", json!(relative))]
+            }
+            ToolUse::Fetch(urls) => vec![("urls", json!(urls))],
+            ToolUse::Mcp | ToolUse::McpResources(_) | ToolUse::Agent | ToolUse::Unknown => vec![],
+        };
+        fields.extend([
+            ("tool", json!(self.own_name())),
+            ("cwd", json!(self.call.cwd)),
+        ]);
+        fields.extend(workspace.map(|workspace| ("workspace", json!(workspace))));
+        let fields: Vec<_> = fields
+            .iter()
+            .map(|(key, value)| format!("\"{key}\":{value}"))
+            .collect();
+        format!("{{{},\"input\":{}}}", fields.join(","), self.input())
+    }
+
+    /// A 32-byte hash that is equal for the messages before and after one call.
+    pub fn pairing_key(&self) -> Vec<u8> {
+        let call = self
+            .tool_call
+            .clone()
+            .unwrap_or_else(|| self.arguments(None));
+        let identity = json!([self.client.name(), self.session, call]);
+        Sha256::digest(identity.to_string()).to_vec()
+    }
+
+    /// The tool's response or error as JSON text, which the strict profile may reject. It is
+    /// `null` if the message has neither.
+    pub fn result(&self) -> &str {
+        let root = self.message.root();
+        root.get("tool_response")
+            .or_else(|| root.get("error"))
+            .map_or("null", Value::raw)
+    }
+
+    fn own_name(&self) -> Cow<'_, str> {
+        self.message
+            .root()
+            .get("tool_name")
+            .and_then(Value::as_str)
+            .unwrap_or_default()
+    }
+
+    /// The remaining input in a fixed order, or the whole message if it has no input.
+    fn input(&self) -> String {
+        let root = self.message.root();
+        let input = root.get("tool_input").unwrap_or(root);
+        if input.kind() != Kind::Object {
+            return input.raw().to_owned();
+        }
+        let mut fields: Vec<String> = input
+            .entries()
+            .filter(|(key, _)| !self.call.omitted.iter().any(|name| key.is_str(name)))
+            .map(|(key, value)| format!("{}:{}", key.raw(), value.raw()))
+            .collect();
+        fields.sort_unstable();
+        format!("{{{}}}", fields.join(","))
+    }
+}
+
+fn status(event: &str, message: Value<'_>) -> HookStatus {
+    let is_true = |pointer| message.pointed(pointer).and_then(Value::as_bool) == Some(true);
+    let has_error = message
+        .pointed("/tool_response/error")
+        .is_some_and(|error| !error.is_null());
+    if is_true("/is_interrupt") || is_true("/tool_response/interrupted") {
+        HookStatus::Cancelled
+    } else if event == "PostToolUseFailure" || has_error || is_true("/tool_response/isError") {
+        HookStatus::Failed
+    } else {
+        HookStatus::Ok
+    }
+}

@@ -1,0 +1,137 @@
+//! Resolves the paths and glob patterns of a call, without access to the client's disk.
+
+use crate::client::HookClient;
+
+/// Precedes a path whose location is unknown. It reads as a scheme, so no `path_in` accepts it. It
+/// ends in a slash, so a pattern for a file name still matches.
+const UNRESOLVED: &str = "unresolved:/";
+const MAX_PATH_BYTES: usize = 4_096;
+/// The paths of one call. A single unresolved path stands for all further ones.
+const MAX_PATHS: usize = 1_000;
+/// The alternatives that one pattern's braces may produce, including intermediate ones.
+const MAX_ALTERNATIVES: usize = 128;
+
+pub(crate) fn unresolved(text: &str) -> String {
+    format!(
+        "{UNRESOLVED}{}",
+        text.trim().trim_start_matches('/').replace('\\', "/")
+    )
+}
+
+pub(crate) fn is_resolved(path: &str) -> bool {
+    path.starts_with('/')
+}
+
+/// Makes `text` absolute and removes `.` and `..`, or marks it as unresolved.
+pub(crate) fn resolve(client: HookClient, base: &str, text: &str) -> String {
+    // Gemini CLI decodes percent escapes in paths.
+    if is_ambiguous(text) || (client == HookClient::GeminiCli && has_percent_escape(text)) {
+        return unresolved(text);
+    }
+    if text.starts_with('/') {
+        normalise(text)
+    } else if is_resolved(base) {
+        normalise(&format!("{base}/{text}"))
+    } else if base.starts_with(UNRESOLVED) && base.len() <= MAX_PATH_BYTES {
+        format!("{base}/{text}")
+    } else {
+        unresolved(text)
+    }
+}
+
+/// Normalises a working directory that the client reports, or marks it as unresolved.
+pub(crate) fn directory(text: &str) -> String {
+    if text.starts_with('/') && !is_ambiguous(text) {
+        normalise(text)
+    } else {
+        unresolved(text)
+    }
+}
+
+/// Whether the location depends on the client's home, platform or trimming.
+fn is_ambiguous(text: &str) -> bool {
+    let is_trimmed = |c: char| c.is_whitespace() || c == '\u{feff}';
+    let first = text.split('/').next().unwrap_or_default();
+    text.len() > MAX_PATH_BYTES
+        || text.starts_with('~')
+        || text.starts_with("//")
+        || first.contains(':')
+        || text.contains(|c: char| c == '\\' || c.is_control())
+        || text.trim_matches(is_trimmed) != text
+}
+
+fn has_percent_escape(text: &str) -> bool {
+    text.as_bytes().windows(3).any(|bytes| {
+        matches!(bytes, [b'%', high, low] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit())
+    })
+}
+
+fn normalise(absolute: &str) -> String {
+    let mut segments = Vec::new();
+    for segment in absolute.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => segments.truncate(segments.len().saturating_sub(1)),
+            name => segments.push(name),
+        }
+    }
+    format!("/{}", segments.join("/"))
+}
+
+/// `path` relative to `workspace` if it is inside, and otherwise unchanged.
+pub(crate) fn relative<'p>(path: &'p str, workspace: &str) -> &'p str {
+    match path.strip_prefix(workspace.trim_end_matches('/')) {
+        Some("" | "/") => ".",
+        Some(rest) => rest.strip_prefix('/').unwrap_or(path),
+        None => path,
+    }
+}
+
+/// Resolves each alternative of a glob pattern. The wildcards stay in the paths.
+pub(crate) fn resolve_pattern(client: HookClient, base: &str, pattern: &str) -> Vec<String> {
+    match alternatives(pattern) {
+        Some(all) if !all.iter().any(|one| hides_parent(one)) => {
+            all.iter().map(|one| resolve(client, base, one)).collect()
+        }
+        Some(_) | None => vec![unresolved(pattern)],
+    }
+}
+
+/// Expands `{a,b}`. Returns `None` for braces that glob libraries read differently.
+fn alternatives(pattern: &str) -> Option<Vec<String>> {
+    if pattern.len() > MAX_PATH_BYTES || pattern.contains('\\') {
+        return None;
+    }
+    let (mut pending, mut done) = (vec![pattern.to_owned()], Vec::new());
+    let mut budget = MAX_ALTERNATIVES;
+    while let Some(pattern) = pending.pop() {
+        let Some((opened, after)) = pattern.split_once('}') else {
+            done.push(pattern);
+            continue;
+        };
+        let (before, choices) = opened
+            .rsplit_once('{')
+            .filter(|(_, list)| list.contains(','))?;
+        for choice in choices.rsplit(',') {
+            budget = budget.checked_sub(1)?;
+            pending.push(format!("{before}{choice}{after}"));
+        }
+    }
+    Some(done)
+}
+
+/// Whether `..` follows a wildcard, which can match any depth, or is spelt as in `[.][.]`.
+fn hides_parent(pattern: &str) -> bool {
+    pattern
+        .split('/')
+        .skip_while(|segment| !segment.contains(['*', '?', '[', '(']))
+        .any(|segment| segment.len() > 1 && segment.chars().all(|c| ".[-]".contains(c)))
+}
+
+/// Collects at most [`MAX_PATHS`]. The call keeps its tool, so padding cannot evade a rule.
+pub(crate) fn bounded(paths: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut paths = paths.into_iter();
+    let mut list: Vec<String> = paths.by_ref().take(MAX_PATHS).collect();
+    list.extend(paths.next().map(|_| unresolved("**")));
+    list
+}

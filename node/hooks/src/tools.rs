@@ -1,0 +1,327 @@
+//! Each client's built-in tools, and what their input means.
+
+use std::borrow::Cow;
+
+use tollbook_policy::json::{Kind, Value};
+
+use crate::client::HookClient;
+use crate::paths;
+
+/// The lines of a Codex patch that name a file.
+const PATCH_HEADERS: [&str; 4] = [
+    "*** Add File:",
+    "*** Delete File:",
+    "*** Update File:",
+    "*** Move to:",
+];
+
+/// What a call does, in the terms that a policy sees.
+pub(crate) enum ToolUse {
+    Shell(String),
+    Read(Vec<String>),
+    Write(Vec<String>),
+    Fetch(Vec<String>),
+    Mcp,
+    /// Lists or reads MCP resources, of one server or of all.
+    McpResources(Option<String>),
+    Agent,
+    Unknown,
+}
+
+/// A mapped call.
+pub(crate) struct BuiltInCall {
+    pub(crate) usage: ToolUse,
+    /// The directory that the call runs in.
+    pub(crate) cwd: String,
+    /// The input fields that `usage` replaces, and those that only describe the call.
+    pub(crate) omitted: Vec<&'static str>,
+}
+
+impl BuiltInCall {
+    pub(crate) fn unknown(message: Value<'_>) -> Self {
+        let cwd = message
+            .get("cwd")
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        Self {
+            usage: ToolUse::Unknown,
+            cwd: paths::directory(&cwd),
+            omitted: Vec::new(),
+        }
+    }
+
+    /// Returns `None` for an unknown tool or an unexpected shape. Further fields are no reason for
+    /// that: a model could add one to escape the tool's rules.
+    pub(crate) fn read(client: HookClient, message: Value<'_>) -> Option<Self> {
+        let name = message.get("tool_name")?.as_str()?;
+        let mut input = ToolInput {
+            client,
+            fields: message
+                .get("tool_input")
+                .filter(|input| input.kind() == Kind::Object)?,
+            cwd: paths::directory(&message.get("cwd")?.as_str()?),
+            omitted: Vec::new(),
+        };
+        let usage = match client {
+            HookClient::ClaudeCode => claude_code(&name, &mut input),
+            HookClient::Codex => codex(&name, &mut input, message),
+            HookClient::GeminiCli => gemini_cli(&name, &mut input, message),
+        }?;
+        Some(Self {
+            usage,
+            cwd: input.cwd,
+            omitted: input.omitted,
+        })
+    }
+}
+
+/// `PowerShell` is unknown on purpose: a shell condition would read its commands as Bash.
+fn claude_code(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
+    Some(match name {
+        "Bash" => input.shell()?,
+        "Monitor" => match (input.get("command"), input.get("ws")) {
+            (None, Some(socket)) => {
+                input.omitted.push("description");
+                ToolUse::Fetch(vec![socket.get("url")?.as_str()?.into_owned()])
+            }
+            _ => input.shell()?,
+        },
+        "Read" => ToolUse::Read(input.file("file_path")?),
+        "NotebookRead" => ToolUse::Read(input.file("notebook_path")?),
+        "LSP" => ToolUse::Read(input.file("filePath")?),
+        "LS" => ToolUse::Read(input.file("path")?),
+        "Glob" => input.glob("path")?,
+        "Grep" => input.grep("path", "glob")?,
+        "Write" | "Edit" | "MultiEdit" => ToolUse::Write(input.file("file_path")?),
+        "NotebookEdit" => ToolUse::Write(input.file("notebook_path")?),
+        "WebFetch" => {
+            input.omitted.push("prompt");
+            ToolUse::Fetch(vec![input.take("url")?.into_owned()])
+        }
+        "WebSearch" => ToolUse::Fetch(Vec::new()),
+        "ListMcpResourcesTool" | "ReadMcpResourceTool" | "ReadMcpResourceDirTool" => {
+            input.resources("server")?
+        }
+        // A remote subagent runs on a machine that has no hooks.
+        "Agent" | "Task" if input.get("isolation").is_some_and(|it| it.is_str("remote")) => {
+            return None;
+        }
+        "Agent" | "Task" | "Workflow" | "SendMessage" | "ListAgents" | "Skill" => ToolUse::Agent,
+        "TodoWrite" | "TaskCreate" | "TaskGet" | "TaskList" | "TaskUpdate" => ToolUse::Agent,
+        "TaskOutput" | "TaskStop" | "BashOutput" | "KillShell" => ToolUse::Agent,
+        "EnterPlanMode" | "ExitPlanMode" | "AskUserQuestion" | "ProposeGoal" => ToolUse::Agent,
+        "CronCreate" | "CronDelete" | "CronList" | "ScheduleWakeup" => ToolUse::Agent,
+        "ToolSearch" | "RefreshMcpTools" | "WaitForMcpServers" => ToolUse::Agent,
+        "ReportFindings" | "StructuredOutput" => ToolUse::Agent,
+        _ if name.starts_with("mcp__") => ToolUse::Mcp,
+        _ => return None,
+    })
+}
+
+fn codex(name: &str, input: &mut ToolInput<'_>, message: Value<'_>) -> Option<ToolUse> {
+    // Codex joins a tool's namespace and name without a separator.
+    let namespaces = ["multi_agent_v1", "collaboration", "clock"];
+    let local = namespaces
+        .iter()
+        .find_map(|namespace| name.strip_prefix(namespace));
+    Some(match local.unwrap_or(name) {
+        "Bash" => input.shell()?,
+        "apply_patch" => input.patch(message)?,
+        "view_image" => ToolUse::Read(input.file("path")?),
+        "list_mcp_resources" | "list_mcp_resource_templates" | "read_mcp_resource" => {
+            input.resources("server")?
+        }
+        "spawn_agent" | "resume_agent" | "wait_agent" | "close_agent" => ToolUse::Agent,
+        "interrupt_agent" | "list_agents" | "list_agent_models" => ToolUse::Agent,
+        "send_input" | "send_message" | "followup_task" => ToolUse::Agent,
+        "update_plan" | "create_goal" | "get_goal" | "update_goal" => ToolUse::Agent,
+        "request_user_input" | "request_user_input_async" | "request_permissions" => ToolUse::Agent,
+        "send_message_to_user_async" | "tool_search" | "sleep" | "curr_time" => ToolUse::Agent,
+        "get_context_remaining" | "new_context" | "wait_for_environment" => ToolUse::Agent,
+        _ if name.starts_with("mcp__") => ToolUse::Mcp,
+        _ => return None,
+    })
+}
+
+fn gemini_cli(name: &str, input: &mut ToolInput<'_>, message: Value<'_>) -> Option<ToolUse> {
+    // Gemini CLI adds this field to every tool, for its own scheduling.
+    input.omitted.push("wait_for_previous");
+    if message.get("mcp_context").is_some_and(|it| !it.is_null()) || name.starts_with("mcp_") {
+        return Some(ToolUse::Mcp);
+    }
+    Some(match name {
+        "run_shell_command" => {
+            input.cwd = input.directory("dir_path")?;
+            input.shell()?
+        }
+        "read_file" => ToolUse::Read(input.file("file_path")?),
+        "list_directory" => ToolUse::Read(input.file("dir_path")?),
+        "read_many_files" => input.patterns("include")?,
+        "glob" => input.glob("dir_path")?,
+        "grep_search" | "search_file_content" => input.grep("dir_path", "include_pattern")?,
+        "write_file" | "replace" => {
+            input.omitted.push("instruction");
+            ToolUse::Write(input.file("file_path")?)
+        }
+        "web_fetch" => input.prompted_fetch()?,
+        "google_web_search" => ToolUse::Fetch(Vec::new()),
+        "list_mcp_resources" | "read_mcp_resource" => input.resources("serverName")?,
+        "invoke_agent" | "complete_task" | "activate_skill" | "get_internal_docs" => ToolUse::Agent,
+        "enter_plan_mode" | "exit_plan_mode" | "ask_user" | "update_topic" => ToolUse::Agent,
+        "write_todos" | "tracker_create_task" | "tracker_update_task" => ToolUse::Agent,
+        "tracker_get_task" | "tracker_list_tasks" | "tracker_add_dependency" => ToolUse::Agent,
+        "tracker_visualize" | "list_background_processes" => ToolUse::Agent,
+        "read_background_output" => ToolUse::Agent,
+        _ => return None,
+    })
+}
+
+/// Reads a tool's input. A method returns `None` if the input has an unexpected shape.
+struct ToolInput<'m> {
+    client: HookClient,
+    fields: Value<'m>,
+    cwd: String,
+    omitted: Vec<&'static str>,
+}
+
+impl<'m> ToolInput<'m> {
+    fn get(&self, key: &str) -> Option<Value<'m>> {
+        self.fields.get(key).filter(|value| !value.is_null())
+    }
+
+    /// A string, which is empty if the field is absent.
+    fn optional(&self, key: &str) -> Option<Cow<'m, str>> {
+        self.get(key).map_or(Some(Cow::Borrowed("")), Value::as_str)
+    }
+
+    fn take(&mut self, key: &'static str) -> Option<Cow<'m, str>> {
+        self.omitted.push(key);
+        self.get(key)?.as_str()
+    }
+
+    fn shell(&mut self) -> Option<ToolUse> {
+        self.omitted.push("description");
+        Some(ToolUse::Shell(self.take("command")?.into_owned()))
+    }
+
+    /// Every path that the field can mean.
+    fn file(&mut self, key: &'static str) -> Option<Vec<String>> {
+        let text = self.take(key)?;
+        let mut readings = vec![&*text];
+        if self.client == HookClient::GeminiCli {
+            // Gemini CLI drops a leading `@`, unless a file of that name exists.
+            readings.extend(
+                text.strip_prefix('@')
+                    .map(|rest| rest.trim_start_matches('/')),
+            );
+        }
+        Some(
+            readings
+                .iter()
+                .map(|text| paths::resolve(self.client, &self.cwd, text))
+                .collect(),
+        )
+    }
+
+    fn directory(&mut self, key: &'static str) -> Option<String> {
+        self.omitted.push(key);
+        Some(match &*self.optional(key)? {
+            "" => self.cwd.clone(),
+            text if text.starts_with('@') && text.contains("..") => paths::unresolved(text),
+            text => paths::resolve(self.client, &self.cwd, text),
+        })
+    }
+
+    fn glob(&mut self, directory: &'static str) -> Option<ToolUse> {
+        let base = self.directory(directory)?;
+        let pattern = self.get("pattern")?.as_str()?;
+        Some(ToolUse::Read(paths::resolve_pattern(
+            self.client,
+            &base,
+            &pattern,
+        )))
+    }
+
+    /// The searched file or directory, and the files that the filter selects in it.
+    fn grep(&mut self, directory: &'static str, filter: &str) -> Option<ToolUse> {
+        self.get("pattern")?.as_str()?;
+        let base = self.directory(directory)?;
+        let filter = self.optional(filter)?;
+        let selected = filter
+            .split_whitespace()
+            .flat_map(|word| {
+                let is_list = !word.contains('{');
+                word.split(move |c| is_list && c == ',')
+            })
+            // `!` excludes files, but `!(` begins a wildcard.
+            .filter(|pattern| !pattern.starts_with('!') || pattern.starts_with("!("))
+            .flat_map(|pattern| paths::resolve_pattern(self.client, &base, pattern));
+        Some(ToolUse::Read(paths::bounded(
+            [base.clone()].into_iter().chain(selected),
+        )))
+    }
+
+    fn patterns(&self, key: &str) -> Option<ToolUse> {
+        let list = self
+            .get(key)
+            .filter(|list| list.kind() == Kind::Array && !list.is_empty())?;
+        let patterns: Vec<_> = list.elements().map(Value::as_str).collect::<Option<_>>()?;
+        let resolved = patterns
+            .iter()
+            .flat_map(|pattern| paths::resolve_pattern(self.client, &self.cwd, pattern));
+        Some(ToolUse::Read(paths::bounded(resolved)))
+    }
+
+    /// Codex accepts indented headers, so every line that looks like one counts.
+    fn patch(&self, message: Value<'_>) -> Option<ToolUse> {
+        let patch = self.get("command")?.as_str()?;
+        let lines = || patch.lines().map(str::trim);
+        let is_remote = message
+            .get("tool_target_is_remote")
+            .and_then(Value::as_bool)
+            == Some(true)
+            || lines().any(|line| line.starts_with("*** Environment ID:"));
+        let files = lines()
+            .filter_map(|line| {
+                PATCH_HEADERS
+                    .iter()
+                    .find_map(|header| line.strip_prefix(header))
+            })
+            .map(|file| file.strip_prefix(' ').unwrap_or(file))
+            .map(|file| {
+                if is_remote {
+                    paths::unresolved(file)
+                } else {
+                    paths::resolve(self.client, &self.cwd, file)
+                }
+            });
+        let files = paths::bounded(files);
+        (!files.is_empty()).then_some(ToolUse::Write(files))
+    }
+
+    /// Gemini CLI fetches `url`, or each word of `prompt` that has a scheme. The prompt stays in
+    /// the input, because a model that can fetch pages reads it.
+    fn prompted_fetch(&mut self) -> Option<ToolUse> {
+        // The client checks only one of the two fields, so the other may have any type.
+        let url = self.take("url");
+        let prompt = self
+            .get("prompt")
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        // JavaScript's white space differs from Rust's in these two characters.
+        let words = prompt.split(|c: char| c == '\u{feff}' || (c.is_whitespace() && c != '\u{85}'));
+        let urls = url
+            .as_deref()
+            .into_iter()
+            .chain(words.filter(|word| word.contains("://")));
+        let urls: Vec<String> = urls.map(str::to_owned).collect();
+        (!urls.is_empty()).then_some(ToolUse::Fetch(urls))
+    }
+
+    fn resources(&self, key: &str) -> Option<ToolUse> {
+        let server = self.optional(key)?;
+        Some(ToolUse::McpResources(
+            (!server.is_empty()).then(|| server.into_owned()),
+        ))
+    }
+}
