@@ -3,6 +3,7 @@
 use serde_json::value::RawValue;
 
 use tollbook_audit::Micros;
+use tollbook_audit::record::NOT_REPORTED_CAUSE;
 use tollbook_base::text::escape_line;
 use tollbook_base::times::time;
 use tollbook_evidence::calls::{CallRow, STORED, why_unavailable};
@@ -39,6 +40,10 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
         ("tool call", &row.tool_call_id),
     ] {
         lines.extend(id.as_ref().map(|id| (name, format!("{id} (not verified)"))));
+    }
+    if row.reported.is_some() {
+        let text = "by the client's hook; the client enforced the decision";
+        lines.push(("reported", text.to_owned()));
     }
     lines.extend(row.task_of.clone().map(|call| ("task of", call)));
     lines.extend(row.sender.clone().map(|checks| ("proven by", checks)));
@@ -99,19 +104,23 @@ fn approvals(row: &CallRow) -> Vec<String> {
 }
 
 fn outcome(row: &CallRow) -> String {
-    let Some(status) = &row.outcome else {
-        return "not sent to the server".to_owned();
+    let is_hook = row.reported.is_some();
+    let status = match row.outcome.as_deref() {
+        None if is_hook => return "the client was told not to run the call".to_owned(),
+        None => return "not sent to the server".to_owned(),
+        Some(NOT_REPORTED_CAUSE) => return "not reported: the call may have run".to_owned(),
+        Some(status) => status,
     };
     if row.outcome_index.is_none() {
         return format!("{status}: no outcome is recorded yet");
     }
     let millis = |micros: u64| format!("{}.{} ms", micros / 1000, micros % 1000 / 100);
     let parts = [
-        Some(status.clone()),
-        row.cause.clone(),
+        Some(status.to_owned()),
+        row.cause.clone().filter(|_| !is_hook),
         row.duration_us.map(millis),
         row.bytes.map(|bytes| format!("{bytes} bytes")),
-        row.late.then(|| "recorded late".to_owned()),
+        (row.late && !is_hook).then(|| "recorded late".to_owned()),
         (row.inspected.as_ref()).map(|how| format!("{how} before it reached the client")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")

@@ -5,7 +5,7 @@ mod fields;
 pub mod table;
 
 use std::borrow::Cow;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use tollbook_audit::dir::Records;
+use tollbook_audit::record::NOT_REPORTED_CAUSE;
 use tollbook_audit::{Head, Micros};
 use tollbook_export::is_server_failure;
 
@@ -33,6 +34,8 @@ const SAVE_EVERY_RECORDS: u64 = 2_000_000;
 const TURN_RECORDS: usize = 256;
 /// The maximum number of calls in one line of a live view.
 const RECENT_MAX: usize = 10;
+/// The most hook calls that wait for their result. Older ones stay counted as not reported.
+const UNREPORTED_MAX: usize = 16_384;
 
 /// All call statistics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -47,6 +50,9 @@ pub struct Counts {
     pub last_used: HashMap<String, u64>,
     /// Calls without an outcome, each with the index of its intent.
     open: HashMap<String, (CountKey, u64)>,
+    /// Hook calls that are counted as not reported, by call ID, which sorts by time.
+    #[serde(default)]
+    unreported: BTreeMap<String, CountedCall>,
     origin: String,
     /// The time of the last outcome `unknown`.
     #[serde(default)]
@@ -72,7 +78,7 @@ impl Counts {
         }
         let (mut key, index) = if record.status.is_some() {
             let Some(open) = self.open.remove(&*record.call) else {
-                return;
+                return self.add_reported(record);
             };
             open
         } else {
@@ -93,18 +99,47 @@ impl Counts {
             }
             (key, index)
         };
-        key.outcome = record.status.as_deref().unwrap_or("denied").to_owned();
+        let not_reported = record
+            .cause
+            .as_deref()
+            .filter(|cause| *cause == NOT_REPORTED_CAUSE);
+        key.outcome = not_reported
+            .or(record.status.as_deref())
+            .unwrap_or("denied")
+            .to_owned();
         let call = CountedCall {
             index,
             t: record.t,
             key,
         };
-        let cause = record.cause.map(Cow::into_owned);
-        self.follow_streak(&call, cause.as_deref());
-        self.table.add(&call, record.duration_us, cause);
+        if not_reported.is_some() {
+            self.table.add(&call, None, None);
+            if self.unreported.len() >= UNREPORTED_MAX {
+                self.unreported.pop_first();
+            }
+            self.unreported.insert(record.call.into(), call.clone());
+        } else {
+            let cause = record.cause.map(Cow::into_owned);
+            self.follow_streak(&call, cause.as_deref());
+            self.table.add(&call, record.duration_us, cause);
+        }
         self.calls += 1;
         self.recent.truncate(RECENT_MAX - 1);
         self.recent.push_front(call);
+    }
+
+    /// Moves a hook call to the outcome that its client has reported. Its duration is left out: it
+    /// includes the client's prompts, and is no server's latency.
+    fn add_reported(&mut self, outcome: CountedFields<'_>) {
+        if let Some(mut call) = self.unreported.remove(&*outcome.call)
+            && self.table.subtract(&call).is_some()
+        {
+            call.key.outcome = outcome.status.unwrap_or_default().into();
+            self.table.add(&call, None, None);
+            if let Some(recent) = self.recent.iter_mut().find(|it| it.index == call.index) {
+                *recent = call;
+            }
+        }
     }
 
     fn follow_streak(&mut self, call: &CountedCall, cause: Option<&str>) {
@@ -243,4 +278,42 @@ impl AuditLogCounter<'_> {
 pub(crate) fn is_of_call(record: &[u8]) -> bool {
     let kind = record.get(r#"{"v":2,"k":"#.len()..).unwrap_or_default();
     kind.starts_with(br#""intent""#) || kind.starts_with(br#""outcome""#)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add(counts: &mut Counts, call: usize, outcome: Option<(&str, &str)>) {
+        let name = Cow::from(format!("{call:08}"));
+        let record = CountedFields {
+            call: name.clone(),
+            label: name.clone(),
+            tool: name,
+            status: outcome.map(|(status, _)| status.into()),
+            cause: outcome.map(|(_, cause)| cause.into()),
+            ..CountedFields::default()
+        };
+        counts.add(call as u64, record);
+    }
+
+    #[test]
+    fn hook_calls_count_once_and_only_the_newest_wait_for_a_result() {
+        let (mut counts, calls) = (Counts::default(), UNREPORTED_MAX + 5);
+        for call in 0..calls {
+            add(&mut counts, call, None);
+            add(&mut counts, call, Some(("detached", NOT_REPORTED_CAUSE)));
+        }
+        assert_eq!(counts.unreported.len(), UNREPORTED_MAX);
+        (0..calls).for_each(|call| add(&mut counts, call, Some(("ok", "hook"))));
+        let mut totals = BTreeMap::<&str, u64>::new();
+        for (_, key, sum) in counts.table.rows(0) {
+            *totals.entry(&key.outcome).or_default() += sum.count;
+        }
+        assert_eq!(
+            totals,
+            [("not_reported", 5), ("ok", UNREPORTED_MAX as u64)].into()
+        );
+        assert_eq!(counts.calls, calls as u64);
+    }
 }

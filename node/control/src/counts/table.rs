@@ -26,8 +26,26 @@ pub struct CountKey {
     pub server: String,
     pub tool: String,
     pub rule: String,
-    /// `denied`, or the status of the outcome.
+    /// `denied`, `not_reported`, or the status of the outcome.
     pub outcome: String,
+}
+
+impl CountKey {
+    fn without_grant(&self) -> Self {
+        Self {
+            grant: String::new(),
+            grant_id: String::new(),
+            ..self.clone()
+        }
+    }
+
+    fn without_tool(&self) -> Self {
+        Self {
+            tool: String::new(),
+            rule: String::new(),
+            ..self.clone()
+        }
+    }
 }
 
 /// A call that has ended.
@@ -94,26 +112,10 @@ fn add_row(rows: &mut SpanRows, key: &CountKey, sum: &CallSum) {
     let at = match find(key) {
         Ok(at) => at,
         Err(_) if rows.len() >= SPAN_ROWS && !key.grant.is_empty() => {
-            return add_row(
-                rows,
-                &CountKey {
-                    grant: String::new(),
-                    grant_id: String::new(),
-                    ..key.clone()
-                },
-                sum,
-            );
+            return add_row(rows, &key.without_grant(), sum);
         }
         Err(_) if rows.len() >= 2 * SPAN_ROWS && !key.tool.is_empty() => {
-            return add_row(
-                rows,
-                &CountKey {
-                    tool: String::new(),
-                    rule: String::new(),
-                    ..key.clone()
-                },
-                sum,
-            );
+            return add_row(rows, &key.without_tool(), sum);
         }
         Err(at) => {
             rows.insert(at, (key.clone(), CallSum::default()));
@@ -150,6 +152,22 @@ impl CountTable {
         };
         sum.durations.extend(duration_us.map(rounded));
         add_row(self.minutes.entry(minute).or_default(), &call.key, &sum);
+    }
+
+    /// Takes back a call that was added without a duration. `None` if its minute has been merged
+    /// into an hour.
+    pub(super) fn subtract(&mut self, call: &CountedCall) -> Option<()> {
+        let rows = self.minutes.get_mut(&(call.t - call.t % MINUTE_US))?;
+        let find = |key: &CountKey| rows.binary_search_by(|(other, _)| other.cmp(key)).ok();
+        let at = find(&call.key)
+            .or_else(|| find(&call.key.without_grant()))
+            .or_else(|| find(&call.key.without_grant().without_tool()))?;
+        let (_, sum) = rows.get_mut(at)?;
+        sum.count = sum.count.saturating_sub(1);
+        if sum.count == 0 {
+            rows.remove(at);
+        }
+        Some(())
     }
 
     fn age(&mut self, now: u64) {

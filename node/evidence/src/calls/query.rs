@@ -15,8 +15,9 @@ use super::summary::SummaryColumn;
 
 /// The values of [`CallFilter::decision`].
 pub const DECISIONS: [&str; 2] = ["allow", "deny"];
-/// The values of [`CallFilter::outcome`]: an outcome's status, or `open` if there is none yet.
-pub const OUTCOMES: [&str; 10] = [
+/// The values of [`CallFilter::outcome`]: an outcome's status, `not_reported` for a hook call
+/// without a result, or `open` if there is no outcome yet.
+pub const OUTCOMES: [&str; 11] = [
     "ok",
     "tool_error",
     "rpc_error",
@@ -26,6 +27,7 @@ pub const OUTCOMES: [&str; 10] = [
     "cancelled",
     "detached",
     "unknown",
+    "not_reported",
     "open",
 ];
 
@@ -52,7 +54,7 @@ pub struct CallFilter {
     pub tool: Option<String>,
     /// `allow` or `deny`.
     pub decision: Option<String>,
-    /// An outcome's status, or `open`.
+    /// An outcome's status, `not_reported` or `open`.
     pub outcome: Option<String>,
     /// The rule that denied the call.
     pub rule: Option<String>,

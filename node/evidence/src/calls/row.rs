@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use tollbook_audit::read::RecordKind;
+use tollbook_audit::record::NOT_REPORTED_CAUSE;
 
 /// The status of a payload that the log refers to, and that has not been found unreadable.
 pub const STORED: &str = "stored";
@@ -80,6 +81,9 @@ pub struct CallRow {
     /// The call that started the task that this request is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task_of: Option<String>,
+    /// `hook` if the client reported the call and enforced the decision itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reported: Option<String>,
     /// The client's address.
     pub from: Option<String>,
     /// The server's name at that time.
@@ -125,7 +129,8 @@ pub struct CallRow {
     pub argument_names: Option<Vec<String>>,
     /// Path and JSON value of the arguments that the policy records in plain text.
     pub clear: Vec<(String, String)>,
-    /// The outcome's status, or `open`. A denied call has none.
+    /// The outcome's status, `open`, or `not_reported` for a hook call without a result. A denied
+    /// call has none.
     pub outcome: Option<String>,
     /// The index of the outcome.
     pub outcome_index: Option<u64>,
@@ -245,7 +250,7 @@ pub fn why_unavailable(status: &str) -> &'static str {
 
 /// Whether no late outcome can follow an outcome with this status.
 pub(super) fn is_final(status: &str) -> bool {
-    !matches!(status, "unknown" | "detached" | OPEN)
+    !matches!(status, "unknown" | "detached" | NOT_REPORTED_CAUSE | OPEN)
 }
 
 #[derive(Deserialize)]
@@ -259,6 +264,7 @@ struct RowIntent {
     conversation: Option<String>,
     tool_call_id: Option<String>,
     task_of: Option<String>,
+    reported: Option<String>,
     server: String,
     server_name: String,
     method: String,
@@ -346,6 +352,7 @@ impl CallRow {
             conversation: intent.conversation,
             tool_call_id: intent.tool_call_id,
             task_of: intent.task_of,
+            reported: intent.reported,
             from: intent.from,
             server: intent.server_name,
             server_id: intent.server,
@@ -383,8 +390,12 @@ impl CallRow {
 
     pub(super) fn add_outcome(&mut self, index: u64, record: &[u8]) -> Option<()> {
         let outcome: RowOutcome = parse(record)?;
-        self.outcome = Some(outcome.status);
         self.outcome_index = Some(index);
+        if outcome.cause.as_deref() == Some(NOT_REPORTED_CAUSE) {
+            self.outcome = outcome.cause;
+            return Some(());
+        }
+        self.outcome = Some(outcome.status);
         self.cause = outcome.cause;
         self.late = outcome.late;
         self.duration_us = outcome.duration_us.value();

@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 
 use tollbook_audit::Micros;
 use tollbook_audit::read::RecordKind;
+use tollbook_audit::record::{HOOK_CAUSE, NOT_REPORTED_CAUSE};
 
 use crate::iso_time;
 
@@ -68,11 +69,26 @@ impl<'a> FlatEvent<'a> {
         }
         let repeated: &[&str] = intent.map_or(&[], |_| &["call", "grant", "node"]);
         event.add_record(record, repeated)?;
+        event.describe_hook_outcome();
         if let Some((index, time)) = started {
             event.push("start_time", quoted(&iso_time(time)));
             event.push("intent_index", index.to_string());
         }
         Some(event)
+    }
+
+    /// A hook call ordinarily has two outcomes. The second gets an event name of its own, so that a
+    /// count of `call` events has each call once.
+    fn describe_hook_outcome(&mut self) {
+        match self.text("cause") {
+            Some(NOT_REPORTED_CAUSE) => {
+                let placeholders = ["outcome", "cause", "response_bytes", "duration_ms"];
+                self.fields.retain(|(name, _)| !placeholders.contains(name));
+                self.push("outcome", quoted(NOT_REPORTED_CAUSE));
+            }
+            Some(HOOK_CAUSE) => self.name = "call_result",
+            Some(_) | None => {}
+        }
     }
 
     fn push(&mut self, name: &'a str, json: impl Into<Cow<'a, str>>) {

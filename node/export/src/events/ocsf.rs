@@ -28,7 +28,9 @@ pub(super) fn of(event: &FlatEvent<'_>) -> Value {
     let mut fields = UnmappedFields(fields.collect());
     let (log, call) = (fields.take("log"), fields.take("call_id"));
     let ((class, class_name), (activity, activity_name), mut object) = match event.name {
-        "call" | "rejected_request" | "tool_list" => api_activity(event, &mut fields),
+        "call" | "call_result" | "rejected_request" | "tool_list" => {
+            api_activity(event, &mut fields)
+        }
         "authentication_failure" => authentication(&mut fields),
         "approval" | "audit_access" | "change" | "erase" | "owner_confirmation" | "prune"
         | "tool_change" | "values_remembered" => entity_management(event, &mut fields),
@@ -93,7 +95,9 @@ fn api_activity<'a>(event: &FlatEvent<'a>, fields: &mut UnmappedFields) -> OcsfP
         Some("ok") => (1, "Success"),
         None if !is_denied => (1, "Success"),
         // The call may have run, so it must not count as failed.
-        Some("cancelled" | "detached" | "timeout" | "unknown" | "upstream_down") => (0, "Unknown"),
+        Some(
+            "cancelled" | "detached" | "not_reported" | "timeout" | "unknown" | "upstream_down",
+        ) => (0, "Unknown"),
         Some(_) | None => (2, "Failure"),
     };
     let address = event.text("client_address");

@@ -244,3 +244,30 @@ fn cef_has_one_key_for_each_field_of_every_kind_of_event() {
         }
     }
 }
+
+#[test]
+fn a_hook_call_is_one_call_event_and_no_failure_without_its_result() {
+    let of = |format, pointers: [&str; 2]| {
+        let mut reader = reader(
+            &Path::new(GOLDEN).join("hooks"),
+            format,
+            EventFraming::Lines,
+        );
+        let body = String::from_utf8(reader.batch(1000, usize::MAX).unwrap().body).unwrap();
+        let lines = body
+            .lines()
+            .filter(|line| line.contains(r#""reported":"hook""#));
+        Vec::from_iter(lines.map(|line| {
+            let event: Value = line.parse().unwrap();
+            pointers
+                .map(|at| event.pointer(at).unwrap().as_str().unwrap())
+                .join(" ")
+        }))
+    };
+    let flat = of(EventFormat::Flat, ["/event", "/outcome"]);
+    assert_eq!(flat[..3], ["call not_reported"; 3]);
+    assert_eq!(flat[3..], ["call_result tool_error", "call_result ok"]);
+    let ocsf = of(EventFormat::Ocsf, ["/severity", "/status"]);
+    assert_eq!(ocsf[..3], ["Informational Unknown"; 3]);
+    assert_eq!(ocsf[4], "Informational Success");
+}
