@@ -4,6 +4,7 @@ mod convert;
 pub(crate) mod describe;
 pub(crate) mod export;
 pub(crate) mod handlers;
+pub(crate) mod hooks;
 pub(crate) mod oauth;
 pub(crate) mod operations;
 pub(crate) mod plan;

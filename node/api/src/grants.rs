@@ -35,6 +35,9 @@ pub struct Grant {
     pub former_until: Option<String>,
     /// 1 for a new one; every change adds 1.
     pub revision: u64,
+    /// Whether its server is a hooks server. A client's name is then appended to `endpoint`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hooks: bool,
     /// The URL that serves all of its servers.
     #[serde(default)]
     pub address: String,
@@ -114,6 +117,9 @@ pub struct GrantMade {
     pub link: Option<String>,
     /// The URL to configure in clients.
     pub endpoint: String,
+    /// Whether its server is a hooks server. A client's name is then appended to `endpoint`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hooks: bool,
     /// The URL that serves all of its servers.
     #[serde(default)]
     pub address: String,

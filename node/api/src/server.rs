@@ -16,14 +16,17 @@ pub struct Server {
     pub id: String,
     /// The name, unique among servers.
     pub name: String,
-    /// The URL; null for a stdio server.
+    /// The URL; null for a stdio server or a hooks server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// The stdio server that each node runs; null for an HTTP server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "program")]
     pub stdio: Option<StdioOptions>,
-    /// The URL to configure in clients.
+    /// Whether it is a hooks server, which stands for the built-in tools of AI clients.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hooks: bool,
+    /// The URL to configure in clients. For a hooks server, append the client's name.
     pub endpoint: String,
     /// The same with the name in place of the UUID, which is equal in every cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,13 +85,16 @@ pub struct Server {
 pub struct ServerNew {
     /// The name to give it.
     pub name: String,
-    /// The URL; give either this or `program`.
+    /// The URL; give either this, `program` or `hooks`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// The stdio server that each node runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "program")]
     pub stdio: Option<StdioOptions>,
+    /// Whether it is a hooks server, which has no other settings. This cannot change later.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hooks: bool,
     /// Sent with every request to an HTTP server.
     #[serde(default)]
     pub headers: Vec<HeaderReference>,
@@ -117,7 +123,7 @@ pub struct ServerNew {
     pub on_change: Option<OnChange>,
 }
 
-/// An upstream server. It has either `url` or `command`.
+/// An upstream server. It has either `url`, `command` or `hooks`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ServerConfig {
@@ -160,6 +166,10 @@ pub struct ServerConfig {
     /// Directories that a stdio server may write to.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_empty")]
     pub writes: Vec<String>,
+    /// Whether it is a hooks server, which stands for the built-in tools of AI clients and has no
+    /// other settings.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hooks: bool,
     /// What happens when the server's tools change. The default is `hold`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<OnChangeWord>")]

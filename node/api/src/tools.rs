@@ -13,6 +13,9 @@ use tollbook_state::command::{OnChange, StaffRole};
 /// A server's tool inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerTools {
+    /// Whether it is a hooks server, whose tools are fixed and have no definitions to list.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hooks: bool,
     /// The server's name.
     pub server: String,
     /// What happens when its tools change.

@@ -38,6 +38,9 @@ pub(crate) fn system(headers: &HeaderMap) -> System {
 }
 
 pub(crate) fn lines(grant: &Grant, system: System) -> Vec<ClientLines> {
+    if grant.hooks {
+        return vec![hook_lines(grant)];
+    }
     let (server, endpoint) = grant.client_entry();
     let token = grant.token_name(endpoint);
     let link = GatewayLink {
@@ -56,4 +59,17 @@ pub(crate) fn lines(grant: &Grant, system: System) -> Vec<ClientLines> {
         }
     });
     clients.into()
+}
+
+/// Hooks are set up by an administrator's files, so this gives the command that writes them.
+fn hook_lines(grant: &Grant) -> ClientLines {
+    ClientLines {
+        client: "Claude Code, Codex and Gemini CLI".to_owned(),
+        text: format!(
+            "tollbook client config --managed --gateway {} --out managed",
+            grant.endpoint
+        ),
+        place: "An administrator installs the files that this command writes.".to_owned(),
+        token: "Set `TOLLBOOK_HOOK_TOKEN` to the token. It works only for hooks.".to_owned(),
+    }
 }

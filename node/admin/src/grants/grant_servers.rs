@@ -5,6 +5,7 @@ use tollbook_state::command::{Command, GRANT_PARTS, GrantId, NewPart, PartComman
 use tollbook_state::{Grant, State, default_prefix, is_prefix, limits};
 
 use crate::change::checks;
+use crate::servers::hooks;
 use crate::web::problem::AdminApiError;
 
 /// A server for a grant. Server and policy may be added by the same change set.
@@ -95,6 +96,11 @@ impl<'a> PartPlan<'a> {
         terms: &PartTerms<'_>,
     ) -> Result<Command, AdminApiError> {
         checks::version(state, GRANT_PARTS)?;
+        // A hooks server is alone in its grant, so it can only be the first.
+        let first = self.taken.first().map(|(_, server)| *server);
+        for server in first.into_iter().chain([terms.server]) {
+            hooks::refuse(state, server, hooks::ONLY_SERVER)?;
+        }
         let prefix = terms.prefix();
         if !is_prefix(&prefix) {
             return Err(refused(format!(
@@ -133,6 +139,11 @@ impl<'a> PartPlan<'a> {
         server: ServerId,
     ) -> Result<Command, AdminApiError> {
         checks::version(state, GRANT_PARTS)?;
+        hooks::refuse(
+            state,
+            server,
+            "its grants cannot lose it; revoke the grant instead",
+        )?;
         if self.taken.extract_if(.., |(_, one)| *one == server).count() == 0 {
             return Err(refused(
                 "it does not have this server; see `tollbook grant show`".to_owned(),

@@ -24,6 +24,7 @@ use tollbook_state::{CommandResult, Grant, State as ClusterState};
 use super::grant_servers::{PartPlan, PartTerms};
 use super::operations::{self, GrantTerms, find, unknown, unrevoked, with_token};
 use crate::change::{checks, submit};
+use crate::servers::hooks;
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
 use crate::web::problem::{self, AdminApiError};
@@ -106,7 +107,7 @@ pub(crate) async fn create(
     // If the client disconnects here, the grant exists but its token is lost.
     commit_new(&context, &admin, (title, &commands), &new).await?;
     context.probe.wait_until_applied().await;
-    let made = GrantMade {
+    let made = context.replica.read(|state| GrantMade {
         id: token.id_text().to_owned(),
         name: new.name,
         server: server_name,
@@ -115,9 +116,10 @@ pub(crate) async fn create(
         expires: Some(times::time(expires)),
         token: secret.unwrap_or_default().to_owned(),
         link,
-        endpoint: respond::endpoint(&context, server),
-        address: respond::endpoint(&context, ServerId::ALL),
-    };
+        endpoint: respond::endpoint(&context, state, server),
+        hooks: hooks::server(state, server).is_some(),
+        address: respond::endpoint(&context, state, ServerId::ALL),
+    });
     respond::made(&format!("grants/{}", made.id), &made, 1)
 }
 
@@ -274,6 +276,7 @@ pub(crate) async fn set(
             let advice = "each of them has its own policy; choose one with `--server`";
             return Err(AdminApiError::GrantServers(advice.to_owned()));
         }
+        hooks::check_assigned_policy(state, grant.0.server, &policy)?;
         policies::operations::check_exists(state, &policy).and(Ok(grant))
     });
     let (grant, held_to) = target.await?;
@@ -340,7 +343,9 @@ pub(crate) async fn rotate(
         token: token.expose().to_owned(),
         former_until: (overlap > 0).then(|| times::time(overlap_until)),
         expires: grant.expires.map(times::time),
-        endpoint: respond::endpoint(context, grant.server),
+        endpoint: context
+            .replica
+            .read(|state| respond::endpoint(context, state, grant.server)),
         revision,
     };
     respond::object(StatusCode::OK, &rotated, Some(revision))
@@ -380,6 +385,7 @@ fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String),
     }
     if let Some(policy) = &new.policy {
         policies::operations::check_exists(state, policy)?;
+        hooks::check_assigned_policy(state, server.id, policy)?;
     }
     Ok((server.id, server.name.clone()))
 }
@@ -412,7 +418,8 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
         policy: grant.policy.clone(),
         owner: grant.owner.clone(),
         expires: grant.expires.map(times::time),
-        endpoint: respond::endpoint(context, grant.server),
+        endpoint: respond::endpoint(context, state, grant.server),
+        hooks: hooks::server(state, grant.server).is_some(),
         server_id: server,
         status,
         created: times::time(grant.created),
@@ -422,7 +429,7 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
             .filter(|former| now < former.until)
             .map(|former| times::time(former.until)),
         revision: grant.revision,
-        address: respond::endpoint(context, ServerId::ALL),
+        address: respond::endpoint(context, state, ServerId::ALL),
         servers: parts
             .map(|(prefix, part)| shown_server(context, state, &prefix, part))
             .collect(),

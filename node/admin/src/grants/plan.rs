@@ -12,6 +12,8 @@ use super::operations::GrantTerms;
 use super::{export, operations};
 use crate::declarative::expiry::WantedExpiry;
 use crate::declarative::plan::Planner;
+use crate::policies;
+use crate::servers::hooks;
 use crate::web::problem::AdminApiError;
 
 impl Planner<'_> {
@@ -41,6 +43,45 @@ impl Planner<'_> {
                     }
                     self.create_grant(name, wanted, &servers, expiry);
                 }
+            }
+        }
+        self.check_hook_policies();
+    }
+
+    /// Checks each policy that a grant of a hooks server has after the change.
+    fn check_hook_policies(&mut self) {
+        let (state, wanted) = (self.state, self.wanted);
+        let mut uses = BTreeMap::new();
+        for grant in state.grants_after("") {
+            let is_pruned = self.request.prune && export::is_active(grant, self.context.now);
+            if let Some((policy, server)) = grant
+                .policy
+                .as_ref()
+                .zip(hooks::server(state, grant.server))
+                && !is_pruned
+                && !wanted.grants.contains_key(&grant.label)
+            {
+                uses.insert(policy, (&server.name, vec!["policies", policy]));
+            }
+        }
+        for (name, grant) in &wanted.grants {
+            if let Some(policy) = grant
+                .policy
+                .as_ref()
+                .filter(|_| self.is_hooks(&grant.server))
+            {
+                uses.insert(policy, (&grant.server, vec!["grants", name, "policy"]));
+            }
+        }
+        for (policy, (server, path)) in uses {
+            let mut puts = self
+                .planned
+                .commands
+                .iter()
+                .filter_map(policies::operations::put_by);
+            let planned = puts.find(|put| put.name == *policy).map(|put| &put.text);
+            if let Some(text) = planned.or_else(|| Some(&state.policy(policy)?.text)) {
+                self.at(&path, hooks::check_policy(server, policy, text));
             }
         }
     }
@@ -74,7 +115,11 @@ impl Planner<'_> {
                 .parts_of(old)
                 .any(|(_, it)| it.server == one.server)
         };
-        if !has_same_owner || (wanted.servers.is_none() && !servers.iter().all(has)) {
+        let keeps_servers = match wanted.servers {
+            Some(_) => hooks::server(self.state, old.server).is_none(),
+            None => servers.iter().all(has),
+        };
+        if !has_same_owner || !keeps_servers {
             self.push(self.revocation(old.id));
             return self.create_grant(name, wanted, servers, end);
         }
@@ -151,6 +196,10 @@ impl Planner<'_> {
         }
         if let Some(owner) = owner {
             self.renamed_to(owner);
+        } else if self.is_hooks(&wanted.server) {
+            self.warn(format!(
+                "grant `{name}` has no `owner`, so it shares no data labels with an MCP grant"
+            ));
         }
         let own = servers.first().filter(|first| first.prefix.is_none());
         let terms = GrantTerms {
@@ -173,6 +222,7 @@ impl Planner<'_> {
             name: name.to_owned(),
             endpoint: match wanted.servers {
                 Some(_) => format!("{base}/mcp/"),
+                None if self.is_hooks(&wanted.server) => format!("{base}/hooks/"),
                 None => format!("{base}/mcp/{}/", wanted.server),
             },
             token: (!self.request.collect).then(|| token.expose().to_owned()),

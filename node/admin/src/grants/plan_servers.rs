@@ -6,6 +6,7 @@ use tollbook_state::Grant;
 use super::grant_servers::{PartPlan, PartTerms};
 use super::operations;
 use crate::declarative::plan::Planner;
+use crate::servers::hooks;
 
 impl Planner<'_> {
     /// Resolves the servers that the files give a grant. `None` if there is an error.
@@ -35,7 +36,9 @@ impl Planner<'_> {
         let each = servers.iter().map(|(server, one)| {
             let (policy, prefix) = (one.policy.as_deref(), one.prefix.as_deref());
             policy.inspect(|it| self.policy(&["grants", name, "servers", server, "policy"], it));
-            let id = self.server(&["grants", name, "servers", server], server)?;
+            let path = ["grants", name, "servers", server];
+            let id = self.server(&path, server)?;
+            self.refuse_hooks(&path, server, hooks::ONLY_SERVER)?;
             Some(PartTerms {
                 server: id,
                 name: server,

@@ -14,6 +14,7 @@ use tollbook_state::{State, StoredLock, limits};
 
 use crate::change::checks::{self, shortened};
 use crate::grants;
+use crate::servers::hooks;
 use crate::web::problem::AdminApiError;
 
 /// The longest lock with an end: ten years.
@@ -145,11 +146,13 @@ fn check_tool(
     if name.is_empty() || name.len() > limits::LOCKED_TOOL_BYTES {
         return invalid("a tool's name must have 1 to 256 bytes; lock its server instead");
     }
+    let has_hooks = servers.iter().any(|id| hooks::server(state, *id).is_some());
     let known = || {
         servers
             .iter()
             .flat_map(|id| state.tools_of(*id))
             .map(|tool| &*tool.name)
+            .chain(tollbook_hooks::TOOLS.into_iter().filter(|_| has_hooks))
     };
     // A server that has not listed its tools cannot confirm any name.
     if is_unlisted || known().next().is_none() || known().any(|tool| tool == name) {

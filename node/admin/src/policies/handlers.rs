@@ -14,6 +14,7 @@ use tollbook_state::{CommandResult, Policy, State as ClusterState};
 
 use super::operations::{self, findings, unknown};
 use crate::change::{checks, submit};
+use crate::servers::hooks;
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
 use crate::web::problem::{self, AdminApiError};
@@ -104,9 +105,10 @@ async fn put(
     let (revision, held_to) = target.await?;
     let (context, name) = (change.context, change.name);
     put.expected = held_to;
-    let keys = context
-        .replica
-        .read(|state| operations::admit(state, &policy))?;
+    let keys = context.replica.read(|state| {
+        hooks::check_revision(state, &name, &put.text)?;
+        operations::admit(state, &policy)
+    })?;
     submit::create_keys(&context, &change.actor, keys).await?;
     if kind.is_none()
         && context

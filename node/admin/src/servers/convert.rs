@@ -14,6 +14,7 @@ use tollbook_state::{Server, State, server_tokens};
 use tollbook_upstream::routes::RouteError;
 use tollbook_upstream::tls::PrivateCa;
 
+use super::hooks;
 use crate::AdminContext;
 use crate::web::problem::AdminApiError;
 use crate::web::respond;
@@ -35,6 +36,16 @@ pub(super) fn upstream(
         && new.networks.is_empty()
         && new.pass_headers.is_empty()
         && options.is_empty();
+    if old.is_some_and(|old| old.is_hooks() != new.hooks) {
+        return Err(AdminApiError::ServerKind);
+    }
+    if new.hooks {
+        let has_address = new.url.is_some() || new.stdio.is_some();
+        if has_address || !is_plain || !new.headers.is_empty() || new.on_change.is_some() {
+            return Err(hooks::refusal(&new.name, hooks::NO_SETTINGS));
+        }
+        return Ok(Upstream::Hooks);
+    }
     Ok(match (new.url, new.stdio) {
         (Some(url), None) if !options.is_empty() => Upstream::Extended {
             url,
@@ -119,13 +130,14 @@ pub(super) fn request(
         writes: wanted.writes.clone(),
     };
     let stdio = Some(stdio).filter(|stdio| *stdio != StdioOptions::default());
-    if stdio.is_some() == wanted.url.is_some() {
+    if !wanted.hooks && stdio.is_some() == wanted.url.is_some() {
         return Err(AdminApiError::ServerConfigShape);
     }
     Ok(api::ServerNew {
         name: name.to_owned(),
         url: wanted.url.clone(),
         stdio,
+        hooks: wanted.hooks,
         headers: references(&wanted.headers),
         transport: wanted.transport,
         networks: wanted.networks.clone(),
@@ -134,7 +146,11 @@ pub(super) fn request(
         ca: Some(wanted.ca.clone().unwrap_or_default()),
         sign_requests: Some(wanted.sign_requests),
         client_certificate: Some(wanted.client_certificate.clone().unwrap_or_default()),
-        on_change: Some(mode),
+        on_change: if wanted.hooks {
+            wanted.on_change
+        } else {
+            Some(mode)
+        },
     })
 }
 
@@ -146,7 +162,8 @@ pub(crate) fn config(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
         headers: upstream.headers().iter().cloned().collect(),
         pass_headers: upstream.passed().to_vec(),
         networks: upstream.networks().to_vec(),
-        on_change: Some(on_change),
+        hooks: upstream.is_hooks(),
+        on_change: (!upstream.is_hooks()).then_some(on_change),
         ..ServerConfig::default()
     };
     // No wildcard: an approver must see every option.
@@ -198,18 +215,21 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
     };
     let failure = context.gateway.health.list_failure(server);
     let expiry = ConnectionExpiry::of(state, &server.id).map(|end| end.warning(&server.name));
+    let is_mcp = !upstream.is_hooks();
     api::Server {
         id: Uuid::from_bytes(server.id.0).to_string(),
         name: server.name.clone(),
         url: upstream.url().map(str::to_owned),
         stdio,
-        endpoint: respond::endpoint(context, server.id),
-        named_endpoint: Some(respond::endpoint_at(context, &server.name)),
+        hooks: upstream.is_hooks(),
+        endpoint: respond::endpoint(context, state, server.id),
+        named_endpoint: is_mcp.then(|| respond::endpoint_at(context, &server.name)),
         sign_in: context
             .broker
             .sso
             .url
             .as_ref()
+            .filter(|_| is_mcp)
             .map(|url| format!("{url}/mcp/{}", server.name)),
         oauth: state
             .connector(&server.id)
@@ -221,7 +241,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         ca: server.upstream.ca().map(str::to_owned),
         sign_requests: upstream.signs_requests(),
         client_certificate: upstream.client_certificate().map(str::to_owned),
-        on_change: Some(state.inventory(server.id).on_change),
+        on_change: is_mcp.then(|| state.inventory(server.id).on_change),
         tools: state.tools_of(server.id).count(),
         held: held(state, server.id),
         rejected: rejected(state, server.id),

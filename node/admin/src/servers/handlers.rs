@@ -146,6 +146,10 @@ async fn tested(
     name: String,
     upstream: &Upstream,
 ) -> Result<api::Server, AdminApiError> {
+    if upstream.is_hooks() {
+        let shown = |state: &ClusterState| Some(shown(context, state, state.server(&id)?));
+        return context.replica.read(shown).ok_or_else(|| unknown(name));
+    }
     let gateway = Arc::clone(&context.gateway);
     let asking = context
         .gateway

@@ -26,6 +26,7 @@ use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, given};
 
 use super::handlers;
+use super::hooks;
 use super::operations::{find, oauth_target};
 use crate::AdminContext;
 use crate::change::keys::KeysNeeded;
@@ -55,7 +56,11 @@ pub(crate) struct PendingUpstreamAuthorization {
 async fn server(context: &AdminContext, name: &str) -> Result<Server, AdminApiError> {
     check_version(context, OAUTH)?;
     respond::catch_up(context).await?;
-    context.replica.read(|state| find(state, name).cloned())
+    context.replica.read(|state| {
+        let server = find(state, name)?;
+        hooks::refuse(state, server.id, hooks::NO_OAUTH)?;
+        Ok(server.clone())
+    })
 }
 
 pub(crate) async fn begin(

@@ -38,17 +38,7 @@ pub(crate) fn put(
         return Err(AdminApiError::ServerNameTaken { name });
     }
     let upstream = convert::upstream(new, old.map(|old| &old.upstream), mode)?;
-    // Never commit a definition that the gateway could not use.
-    let route = Route::new(&upstream).map_err(AdminApiError::ServerInvalid)?;
-    if !upstream.options().is_empty() {
-        checks::version(state, upstream.version())?;
-    }
-    if !route.is_old() {
-        checks::version(state, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
-    }
-    if state.connector(&id).is_some() {
-        oauth_target(route)?;
-    }
+    check_usable(state, id, &upstream)?;
     let put = ServerPut {
         actor: actor.to_owned(),
         server: id,
@@ -58,10 +48,30 @@ pub(crate) fn put(
     };
     let command = match (on_change, checks::version(state, TOOL_CONTROL)) {
         (Some(mode), known) => known.map(|()| ToolCommand::ServerPut(put, mode).into())?,
-        (None, Ok(())) if old.is_none() => ToolCommand::ServerPut(put, OnChange::Hold).into(),
+        (None, Ok(())) if old.is_none() && !upstream.is_hooks() => {
+            ToolCommand::ServerPut(put, OnChange::Hold).into()
+        }
         (None, _) => Command::ServerPut(put),
     };
     Ok(PlannedServer { command, upstream })
+}
+
+/// Rejects a definition that the gateway could not use.
+fn check_usable(state: &State, id: ServerId, upstream: &Upstream) -> Result<(), AdminApiError> {
+    if upstream.is_hooks() {
+        return checks::version(state, upstream.version());
+    }
+    let route = Route::new(upstream).map_err(AdminApiError::ServerInvalid)?;
+    if !upstream.options().is_empty() {
+        checks::version(state, upstream.version())?;
+    }
+    if !route.is_old() {
+        checks::version(state, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
+    }
+    if state.connector(&id).is_some() {
+        oauth_target(route)?;
+    }
+    Ok(())
 }
 
 /// The server that a command adds or changes, with its pinning mode if the command sets one.

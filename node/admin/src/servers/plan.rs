@@ -7,7 +7,7 @@ use tollbook_state::limits;
 use tollbook_upstream::routes::{Route, RouteError};
 use tollbook_upstream::secret::{Reference, Template};
 
-use super::{convert, operations, secrets};
+use super::{convert, hooks, operations, secrets};
 use crate::declarative::plan::Planner;
 use crate::web::problem::AdminApiError;
 
@@ -93,6 +93,12 @@ impl Planner<'_> {
         let Some(tools) = &wanted.tools else {
             return;
         };
+        if self
+            .refuse_hooks(&["servers", name, "tools"], name, hooks::NO_SETTINGS)
+            .is_none()
+        {
+            return;
+        }
         if wanted.on_change == Some(OnChange::Note) {
             let message = "`on_change: note` accepts every tool, so `tools` would have no effect; \
                            remove one of them";
@@ -123,6 +129,24 @@ impl Planner<'_> {
                 hashes,
             });
         }
+    }
+
+    /// Whether the server with this name is a hooks server after the change.
+    pub(crate) fn is_hooks(&self, name: &str) -> bool {
+        let stored = self.state.server_by_name(name);
+        let is_stored_hooks = stored.is_some_and(|server| server.upstream.is_hooks());
+        self.wanted
+            .servers
+            .get(name)
+            .map_or(is_stored_hooks, |wanted| wanted.hooks)
+    }
+
+    /// Records an error at `path` and returns `None` if the server is a hooks server.
+    pub(crate) fn refuse_hooks(&mut self, path: &[&str], name: &str, reason: &str) -> Option<()> {
+        if self.is_hooks(name) {
+            return self.at(path, Err(hooks::refusal(name, reason)));
+        }
+        Some(())
     }
 
     pub(crate) fn unlisted_servers(&mut self) {

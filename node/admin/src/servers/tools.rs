@@ -21,8 +21,8 @@ use tollbook_state::command::{
 };
 use tollbook_state::{CommandResult, State as ClusterState};
 
-use super::handlers;
 use super::operations::find;
+use super::{handlers, hooks};
 use crate::AdminContext;
 use crate::change::submit::{self, check_version};
 use crate::web::guard::Actor;
@@ -40,6 +40,7 @@ pub(crate) async fn list(
     respond::catch_up(&context).await?;
     let mut listed = context.replica.read(|state| {
         find(state, &name).map(|server| ServerTools {
+            hooks: server.upstream.is_hooks(),
             server: server.name.clone(),
             on_change: state.inventory(server.id).on_change,
             hash: hex(&state.inventory_hash(server.id)),
@@ -90,6 +91,7 @@ pub(crate) async fn recommendation(
     let (mut accepted, mut quarantined) = (Vec::new(), Vec::new());
     let server = context.replica.read(|state| {
         let server = find(state, &name)?;
+        hooks::refuse(state, server.id, "use `tollbook policy library guarded`")?;
         for tool in state.tools_of(server.id) {
             let before = accepted.len();
             accepted.extend(
@@ -139,6 +141,7 @@ pub(crate) async fn accept(
     respond::catch_up(&context).await?;
     let command = context.replica.read(|state| {
         let server = find(state, &name)?.id;
+        hooks::refuse(state, server, hooks::NO_PINNING)?;
         let hash = state.inventory_hash(server);
         if !hex(&hash).eq_ignore_ascii_case(&asked.hash) {
             return Err(AdminApiError::ToolsChanged);

@@ -65,6 +65,8 @@ pub(crate) async fn apply(
         }
         for rule in &rules.grants {
             policies::operations::check_exists(state, &rule.policy)?;
+            let server = servers::operations::find(state, &rule.server)?;
+            servers::hooks::refuse(state, server.id, servers::hooks::NO_SSO)?;
         }
         Ok::<_, AdminApiError>((put, rules))
     })?;

@@ -7,6 +7,7 @@ use tollbook_state::command::OAuthCommand;
 use super::operations;
 use crate::change::keys::KeysNeeded;
 use crate::declarative::plan::Planner;
+use crate::servers::hooks;
 use crate::web::problem::AdminApiError;
 
 impl Planner<'_> {
@@ -20,7 +21,9 @@ impl Planner<'_> {
             return;
         };
         for (at, rule) in rules.grants.iter().enumerate() {
-            self.server(&["sso", "grants", &at.to_string(), "server"], &rule.server);
+            let path = ["sso", "grants", &at.to_string(), "server"];
+            self.server(&path, &rule.server);
+            self.refuse_hooks(&path, &rule.server, hooks::NO_SSO);
             self.policy(&["sso", "grants", &at.to_string(), "policy"], &rule.policy);
         }
         for (at, rule) in rules.roles.iter().enumerate() {

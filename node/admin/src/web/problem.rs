@@ -259,8 +259,12 @@ pub(crate) enum AdminApiError {
     ServerInvalid(#[source] RouteError),
     #[error("another server is named `{name}`; choose another name")]
     ServerNameTaken { name: String },
-    #[error("a server needs either `url` (with optional `headers`) or `program`, but not both")]
+    #[error("a server needs either `url` (with optional `headers`), `program` or `hooks`")]
     ServerShape,
+    #[error("`{name}` is a hooks server, so {reason}")]
+    HooksServer { name: String, reason: String },
+    #[error("a server cannot change to or from a hooks server; add one with another name")]
+    ServerKind,
     #[error("no server is named `{name}`; see `tollbook server list`")]
     ServerUnknown { name: String },
     #[error("the operating system's random number generator failed; try again")]
@@ -344,7 +348,9 @@ pub(crate) enum AdminApiError {
     ApplyUnknown,
     #[error("the source, such as a git commit, must have 1 to 200 bytes")]
     Source,
-    #[error("a server needs either `url`, or `command` with optional `env` and `writes`")]
+    #[error(
+        "a server needs either `url`, or `command` with optional `env` and `writes`, or `hooks`"
+    )]
     ServerConfigShape,
     #[error("only the role `approver` can be limited to servers; remove the servers")]
     RoleServers,

@@ -249,12 +249,20 @@ fn tags(mut text: &str, revisions: &mut Vec<u64>) -> Option<()> {
 }
 
 /// The URL that a server's clients are configured with.
-pub(crate) fn endpoint(context: &AdminContext, server: ServerId) -> String {
+pub(crate) fn endpoint(
+    context: &AdminContext,
+    state: &tollbook_state::State,
+    server: ServerId,
+) -> String {
+    let base = context.gateway.door.base_url.trim_end_matches('/');
     if server == ServerId::ALL {
-        return format!(
-            "{}/mcp/",
-            context.gateway.door.base_url.trim_end_matches('/')
-        );
+        return format!("{base}/mcp/");
+    }
+    if state
+        .server(&server)
+        .is_some_and(|it| it.upstream.is_hooks())
+    {
+        return format!("{base}/hooks/");
     }
     endpoint_at(context, &Uuid::from_bytes(server.0).to_string())
 }

@@ -13,7 +13,7 @@ use tollbook_audit::evidence::{TimeInput, span};
 use tollbook_base::times::time;
 use tollbook_control::config::write_duration;
 
-use super::{Exit, Failure, NodeArgs, Output, note, out};
+use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum GrantCommand {
@@ -352,8 +352,14 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
     };
     note(&format!("grant    {} ({})", made.name, made.id));
     if let [only] = servers.as_slice() {
-        let endpoint = out::endpoint(&made.endpoint, &made.address, &made.server);
-        note(&format!("endpoint {endpoint}"));
+        if made.hooks {
+            for (name, url) in out::hook_urls(&made.endpoint) {
+                note(&format!("{name:<8} {url}"));
+            }
+        } else {
+            let endpoint = out::endpoint(&made.endpoint, &made.address, &made.server);
+            note(&format!("endpoint {endpoint}"));
+        }
         note(&format!("policy   {}", policy(only)));
     } else {
         note(&format!("endpoint {}", made.address));
@@ -369,7 +375,24 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
         Some(_) => "send the link to its owner; it works once, within 72 hours",
         None => "the token is shown only once; the node stores only its hash",
     });
+    if made.hooks {
+        explain_hook_grant(&made);
+    }
     Ok(())
+}
+
+fn explain_hook_grant(made: &GrantMade) {
+    note(&format!(
+        "next: the user sets TOLLBOOK_HOOK_TOKEN, and you install the files from `tollbook client \
+         config --managed --gateway {} --out managed`",
+        made.endpoint
+    ));
+    if made.owner.is_none() {
+        warn(
+            "this grant has no owner, so it shares no data labels or known values with an MCP \
+             grant; create both with the same `--user`",
+        );
+    }
 }
 
 fn rotate(rotate: GrantRotateArgs, output: Output) -> Result<(), Failure> {
@@ -434,6 +457,10 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
         ("revision", grant.revision.to_string()),
         ("address", grant.address.clone()),
     ];
+    if grant.hooks {
+        rows.retain(|(name, _)| !["endpoint", "address"].contains(name));
+        rows.extend(out::hook_urls(&grant.endpoint));
+    }
     if let Some(GrantBinding {
         certificate,
         networks,

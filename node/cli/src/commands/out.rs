@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use tollbook_api as api;
 use tollbook_base::text::{escape_line, escape_text};
+use tollbook_hooks::HookClient;
 
 use super::{Exit, Failure, Output};
 
@@ -163,6 +164,11 @@ pub(super) fn endpoint(by_id: &str, address: &str, server: &str) -> String {
         return by_id.to_owned();
     }
     format!("{address}{server}/")
+}
+
+/// The URL for each client, from the endpoint of a hooks server.
+pub(super) fn hook_urls(endpoint: &str) -> [(&'static str, String); 3] {
+    HookClient::ALL.map(|client| ("hook", format!("{endpoint}{}", client.name())))
 }
 
 /// Whether a URL with this name reaches the server. Clients drop `.` and `..` from a path, and the

@@ -17,11 +17,12 @@ mod tools;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ServerCommand {
-    /// Add an upstream MCP server, over HTTP or stdio
+    /// Add an upstream MCP server over HTTP or stdio, or a hooks server
     #[command(after_help = "Examples:\n  \
         tollbook server add github --url https://mcp.example/mcp \
         --header 'Authorization: stored:github'\n  \
-        tollbook server add files --stdio --write /srv/docs -- mcp-files /srv/docs")]
+        tollbook server add files --stdio --write /srv/docs -- mcp-files /srv/docs\n  \
+        tollbook server add built-in --hooks")]
     Add(Add),
     /// Change a server's settings; its grants and endpoint stay the same
     ///
@@ -71,7 +72,7 @@ pub(super) struct Add {
     #[arg(
         long,
         value_name = "URL",
-        required_unless_present = "stdio",
+        required_unless_present_any = ["stdio", "hooks"],
         conflicts_with = "stdio"
     )]
     url: Option<String>,
@@ -98,6 +99,10 @@ pub(super) struct Add {
     /// texts changed, `note` records and accepts the change [default: hold]
     #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
     on_change: Option<OnChange>,
+    /// Add a hooks server, which stands for the built-in tools of AI clients and has no settings
+    #[arg(long, conflicts_with_all = ["url", "headers", "pass_headers", "transport", "networks",
+        "ServerOptionArgs", "on_change", "stdio", "environment", "writes", "command"])]
+    hooks: bool,
     /// Run the command after `--` as a stdio server on each node
     #[arg(long, requires = "command")]
     stdio: bool,
@@ -134,7 +139,7 @@ pub(super) struct ServerNameArgs {
 struct AddedServer {
     id: String,
     name: String,
-    /// `None` for a stdio server.
+    /// `None` for a stdio server or a hooks server.
     url: Option<String>,
     endpoint: String,
 }
@@ -187,6 +192,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         name: add.name,
         url: add.url,
         stdio,
+        hooks: add.hooks,
         headers: add.headers,
         transport: add.transport.into(),
         networks: add.networks,
@@ -197,6 +203,9 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
     let server: api::Server = client.send(Method::POST, &["servers"], &new)?;
     for warning in &server.warnings {
         warn(warning);
+    }
+    if server.hooks && output == Output::Table {
+        return show(&server, output);
     }
     let (place, shown) = (place(&server), out::server_endpoint(&server));
     let api::Server {
@@ -222,6 +231,13 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
 }
 
 fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
+    if server.hooks {
+        let mut rows = vec![("name", server.name.clone()), ("id", server.id.clone())];
+        rows.extend(out::hook_urls(&server.endpoint));
+        rows.push(("revision", server.revision.to_string()));
+        rows.push(("created", server.created.clone()));
+        return out::object(output, server, &rows);
+    }
     let headers: Vec<String> = server
         .headers
         .iter()
@@ -267,7 +283,7 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
     out::object(output, server, &rows)
 }
 
-/// The server's location for display: its URL, or a stdio server's command line.
+/// The server's location for display: its URL, a stdio server's command line, or `hooks`.
 fn place(server: &api::Server) -> String {
     let stdio = server.stdio.as_ref();
     let command = stdio.map(|stdio| format!("stdio: {}", stdio.command.join(" ")));
@@ -275,7 +291,8 @@ fn place(server: &api::Server) -> String {
         api::Transport::Http => url.clone(),
         api::Transport::Sse => format!("sse: {url}"),
     });
-    url.or(command).unwrap_or_default()
+    let hooks = server.hooks.then(|| "hooks".to_owned());
+    url.or(command).or(hooks).unwrap_or_default()
 }
 
 fn removed(server: &api::Server, output: Output) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! Defences against prompt injection: known values, owner confirmation and waiting calls.
 
 mod confirmation;
-mod recheck;
+pub(crate) mod recheck;
 mod rules;
 mod sets;
 mod waiting;

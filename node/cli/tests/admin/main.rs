@@ -18,6 +18,8 @@ mod console;
 mod declarative;
 mod destinations;
 mod grants;
+mod hook_calls;
+mod hooks;
 mod injection;
 mod invalid_policies;
 mod key_encryption;

@@ -23,7 +23,7 @@ pub(super) async fn check(gateway: &Gateway) -> Vec<Diagnosis> {
     let servers: Vec<(String, Upstream, Option<String>)> = gateway.replica.read(|state| {
         let all = state
             .servers()
-            .filter(|one| !outages.contains_key(&one.name));
+            .filter(|one| !one.upstream.is_hooks() && !outages.contains_key(&one.name));
         all.map(|one| {
             (
                 one.name.clone(),

@@ -203,7 +203,12 @@ impl AuthorizationServer {
     fn server_id(&self, name: &str) -> Option<ServerId> {
         self.broker.store.replica.read(|state| match name {
             EVERY_SERVER => (state.version() >= GRANT_PARTS).then_some(ServerId::ALL),
-            _ => Some(state.server_by_name(name)?.id),
+            _ => Some(
+                state
+                    .server_by_name(name)
+                    .filter(|it| !it.upstream.is_hooks())?
+                    .id,
+            ),
         })
     }
 

@@ -138,8 +138,10 @@ fn describe_server(
     } else if let (Some(server), Some(CallSource::Node(client))) = (server, source) {
         let listed: ServerTools = client.get(&["servers", server, "tools"])?;
         let accepted = listed.tools.iter().filter(|tool| tool.accepted.is_some());
+        let built_in = tollbook_hooks::TOOLS.iter().filter(|_| listed.hooks);
         accepted
             .map(|tool| DescribedTool::pinned(&tool.name, tool.accepted.as_deref()))
+            .chain(built_in.map(|name| DescribedTool::pinned(name, None)))
             .collect()
     } else {
         warn(

@@ -114,6 +114,7 @@ fn changed(set: ServerChanges, options: ServerNew, mut server: api::Server) -> S
         name: set.rename.unwrap_or(server.name),
         url: set.url.or(server.url),
         on_change: set.on_change,
+        hooks: server.hooks,
         stdio,
         headers: instead(
             set.headers,

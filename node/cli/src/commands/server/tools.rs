@@ -79,6 +79,12 @@ fn print(listed: &ServerTools, diff: bool, output: Output) -> Result<(), Failure
     if output != Output::Table {
         return out::json(listed);
     }
+    if listed.hooks {
+        note("the tools of a hooks server are fixed, and need no review");
+        return out::list(output, &tollbook_hooks::TOOLS, &["tool"], |tool| {
+            vec![(*tool).to_owned()]
+        });
+    }
     let ServerTools {
         server,
         hash,

@@ -10,8 +10,9 @@ use super::confirmation::MyAccess;
 use crate::oauth::fixture::SsoFixture;
 use crate::tools::fixture::{Agent, ClusterFixture, content, request_in, result, whole};
 
-const IDENTITY: &str = "AGE-SECRET-KEY-1LSFHHEFRMDUT0Y694KM67N9ZPCTRLETHWPSJ7AC2UJEUAY20RP0Q0AMGGX";
-const RECIPIENT: &str = "age1pz0mcdxz7f4rvysjlqqfsc6u25cjgnrvp54rjca3cg74yghq833s8q2c80";
+pub(crate) const IDENTITY: &str =
+    "AGE-SECRET-KEY-1LSFHHEFRMDUT0Y694KM67N9ZPCTRLETHWPSJ7AC2UJEUAY20RP0Q0AMGGX";
+pub(crate) const RECIPIENT: &str = "age1pz0mcdxz7f4rvysjlqqfsc6u25cjgnrvp54rjca3cg74yghq833s8q2c80";
 const POLICY: &str = r#"{"version": "1", "default": "deny",
   "sets": {"contacts": {"kind": "email"}, "partners": {"kind": "email", "shared": true}},
   "tools": {

@@ -159,6 +159,7 @@ impl TokenBroker {
         let asked: Vec<(ServerId, String)> = self.store.replica.read(|state| {
             let all = state
                 .servers()
+                .filter(|one| !one.upstream.is_hooks())
                 .filter(|one| server == ServerId::ALL || one.id == server);
             all.map(|one| (one.id, one.name.clone())).collect()
         });

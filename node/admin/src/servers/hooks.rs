@@ -1,0 +1,93 @@
+//! Checks for hooks servers. Such a server has no upstream, and an agent's shell can read its
+//! tokens, so several settings cannot apply to it.
+
+use serde_json::Value;
+
+use tollbook_state::command::ServerId;
+use tollbook_state::{Server, State};
+
+use crate::change::checks;
+use crate::web::problem::AdminApiError;
+
+pub(crate) const NO_SETTINGS: &str = "it has no URL, command, headers, credentials or pinned \
+                                      tools; remove all settings except its name";
+pub(crate) const NO_OAUTH: &str = "the gateway never connects to it, and needs no upstream OAuth";
+pub(crate) const NO_PINNING: &str = "its tools are fixed, and need no review";
+pub(crate) const ONLY_SERVER: &str = "it must be the only server of its grant, whose token an \
+                                      agent can read; create a separate grant for the same user";
+pub(crate) const NO_SSO: &str = "an SSO rule cannot grant it, because hooks cannot sign in; use \
+                                 `tollbook grant create`";
+
+/// The fields of a policy's tool that cannot apply to a hook call, and why.
+const INAPPLICABLE_FIELDS: [(&str, &str); 4] = [
+    (
+        "results",
+        "the gateway cannot filter a built-in tool's result",
+    ),
+    ("wrap", "the gateway cannot change a built-in tool's result"),
+    ("schema", "built-in tools have no pinned schema"),
+    ("remember", "an agent can forge a reported result"),
+];
+
+pub(crate) fn refusal(server: &str, reason: &str) -> AdminApiError {
+    AdminApiError::HooksServer {
+        name: server.to_owned(),
+        reason: reason.to_owned(),
+    }
+}
+
+/// The server with this ID, if it is a hooks server.
+pub(crate) fn server(state: &State, id: ServerId) -> Option<&Server> {
+    state
+        .server(&id)
+        .filter(|server| server.upstream.is_hooks())
+}
+
+/// Fails with `reason` if the server is a hooks server.
+pub(crate) fn refuse(state: &State, id: ServerId, reason: &str) -> Result<(), AdminApiError> {
+    server(state, id).map_or(Ok(()), |server| Err(refusal(&server.name, reason)))
+}
+
+/// Checks a stored policy that a grant of this server is about to get.
+pub(crate) fn check_assigned_policy(
+    state: &State,
+    id: ServerId,
+    policy: &str,
+) -> Result<(), AdminApiError> {
+    let both = server(state, id).zip(state.policy(policy));
+    both.map_or(Ok(()), |(server, stored)| {
+        check_policy(&server.name, policy, &stored.text)
+    })
+}
+
+/// Checks a policy's new text, if a grant of a hooks server has that policy.
+pub(crate) fn check_revision(state: &State, policy: &str, text: &str) -> Result<(), AdminApiError> {
+    let mut grants = state
+        .grants_after("")
+        .filter(|grant| grant.policy.as_deref() == Some(policy));
+    let server = grants.find_map(|grant| server(state, grant.server));
+    server.map_or(Ok(()), |server| check_policy(&server.name, policy, text))
+}
+
+/// Rejects a valid policy that promises a control which hook calls would not get.
+pub(crate) fn check_policy(server: &str, policy: &str, text: &str) -> Result<(), AdminApiError> {
+    let document: Value =
+        serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(AdminApiError::Json)?;
+    let is_used = |value: &Value| {
+        !value.is_null() && *value != false && value.as_array().is_none_or(|all| !all.is_empty())
+    };
+    let tools = document.get("tools").and_then(Value::as_object);
+    for (tool, rules) in tools.into_iter().flatten() {
+        for (field, why) in INAPPLICABLE_FIELDS {
+            if rules.get(field).is_some_and(is_used) {
+                let reason = format!(
+                    "its policy `{policy}` cannot use `{field}`: {why}; remove that field from the \
+                     tool `{}`, or use a separate policy",
+                    checks::shortened(tool)
+                );
+                return Err(refusal(server, &reason));
+            }
+        }
+    }
+    Ok(())
+}
