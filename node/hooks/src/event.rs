@@ -13,6 +13,8 @@ use crate::tools::{BuiltInCall, ToolUse};
 use crate::{MAX_MESSAGE_BYTES, paths};
 
 const EVENT_FIELD: &str = "hook_event_name";
+/// The session's directory. Codex's `cwd` is the directory that the model chose for the call.
+const WORKSPACE_FIELD: &str = "workspace_cwd";
 
 /// Wide enough for a tool's result. The gateway applies its own limits to a call's arguments.
 const LIMITS: ProfileLimits = ProfileLimits {
@@ -106,8 +108,7 @@ impl HookEvent {
         }
         let is_known = is_after || event == client.before_event();
         let call = is_known.then(|| BuiltInCall::read(client, root)).flatten();
-        // For a patch that follows `cd`, Codex reports the patch's directory as `cwd`.
-        let cwd = field("workspace_cwd").or_else(|| field("cwd"));
+        let cwd = field(WORKSPACE_FIELD).or_else(|| field("cwd"));
         Ok(Self {
             phase: if is_after {
                 HookPhase::After(status(&event, root))
@@ -199,6 +200,17 @@ impl HookEvent {
         root.get("tool_response")
             .or_else(|| root.get("error"))
             .map_or("null", Value::raw)
+    }
+
+    /// The message, with `directory` as the session's directory unless it names one.
+    pub fn with_workspace(&self, directory: &str) -> String {
+        let root = self.message.root();
+        match root.raw().strip_suffix('}') {
+            Some(open) if !root.is_empty() && root.get(WORKSPACE_FIELD).is_none() => {
+                format!("{open},\"{WORKSPACE_FIELD}\":{}}}", json!(directory))
+            }
+            Some(_) | None => root.raw().to_owned(),
+        }
     }
 
     fn own_name(&self) -> Cow<'_, str> {

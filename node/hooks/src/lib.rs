@@ -13,6 +13,9 @@ use std::time::Duration;
 pub use self::client::HookClient;
 pub use self::event::{HookError, HookEvent, HookPhase, HookStatus};
 
+/// Every name that [`HookEvent::tool`] returns.
+pub const TOOLS: [&str; 7] = ["shell", "read", "write", "fetch", "mcp", "agent", "unknown"];
+
 /// Names the client's managed MCP entry, whose calls reach the gateway anyway.
 pub const MANAGED_SERVER_HEADER: &str = "tollbook-managed-server";
 

@@ -1,0 +1,218 @@
+//! Hook messages, and what a policy sees of them.
+#![cfg(test)]
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tollbook_hooks::HookClient::{self, ClaudeCode, Codex, GeminiCli};
+use tollbook_hooks::{HookEvent, HookPhase, HookStatus, TOOLS};
+
+/// A call of `Bash` in `/w/app`, with some fields replaced.
+fn event(client: HookClient, fields: &Value) -> HookEvent {
+    let mut message = json!({
+        "hook_event_name": client.before_event(), "session_id": "s", "cwd": "/w/app",
+        "tool_name": "Bash", "tool_input": {"command": "ls"},
+    });
+    message
+        .as_object_mut()
+        .unwrap()
+        .extend(fields.as_object().unwrap().clone());
+    HookEvent::parse(client, message.to_string().as_bytes()).unwrap()
+}
+
+fn call(client: HookClient, tool: &str, input: &Value) -> HookEvent {
+    event(client, &json!({"tool_name": tool, "tool_input": input}))
+}
+
+fn arguments(event: &HookEvent) -> Value {
+    event.arguments(Some("/w")).parse().unwrap()
+}
+
+#[test]
+fn every_row_maps_to_its_tool_and_arguments() {
+    let mut tools = BTreeSet::new();
+    let rows = include_str!("data/tools.txt").lines();
+    for row in rows.filter(|row| !row.is_empty() && !row.starts_with('#')) {
+        let (sent, wanted) = row.split_once(" => ").unwrap();
+        let sent = Vec::from_iter(sent.splitn(3, ' '));
+        let (tool, wanted) = wanted.split_once(' ').unwrap();
+        let event = call(
+            HookClient::from_name(sent[0]).unwrap(),
+            sent[1],
+            &sent[2].parse().unwrap(),
+        );
+        assert_eq!(
+            (event.tool(), event.cwd.as_deref()),
+            (tool, Some("/w/app")),
+            "{row}"
+        );
+        let mut wanted: Value = wanted.parse().unwrap();
+        if wanted.is_array() {
+            wanted = json!({"workspace_paths": wanted});
+        }
+        wanted["tool"] = sent[1].into();
+        for (key, value) in wanted.as_object().unwrap() {
+            assert_eq!(arguments(&event)[key], *value, "{row}");
+        }
+        tools.insert(tool);
+    }
+    assert_eq!(tools, TOOLS.into());
+}
+
+#[test]
+fn no_path_is_relative_without_a_known_directory_and_workspace() {
+    let mut read = json!({"tool_name": "Read", "tool_input": {"file_path": "a"}});
+    let outside: Value = event(ClaudeCode, &read).arguments(None).parse().unwrap();
+    assert_eq!(outside["workspace_paths"], json!(["/w/app/a"]));
+    read["cwd"] = "C:\\w".into();
+    let windows = event(ClaudeCode, &read);
+    assert_eq!(windows.cwd, None);
+    assert_eq!(
+        arguments(&windows)["workspace_paths"],
+        json!(["unresolved:/C:/w/a"])
+    );
+}
+
+#[test]
+fn a_calls_directory_does_not_become_the_workspace() {
+    let message = event(Codex, &json!({"cwd": "/"})).with_workspace("/w");
+    let relayed = HookEvent::parse(Codex, message.as_bytes()).unwrap();
+    assert_eq!(relayed.cwd.as_deref(), Some("/w"));
+    assert_eq!(arguments(&relayed)["cwd"], "/");
+    assert_eq!(relayed.with_workspace("/other"), message);
+}
+
+#[test]
+fn too_many_paths_end_in_an_unresolved_one() {
+    let patch = call(
+        Codex,
+        "apply_patch",
+        &json!({"command": "*** Add File: a\n".repeat(5_000)}),
+    );
+    let glob = call(ClaudeCode, "Glob", &json!({"pattern": "{a,b}".repeat(500)}));
+    for (event, count) in [(patch, 1_001), (glob, 1)] {
+        let paths = arguments(&event)["paths"].as_array().unwrap().clone();
+        assert_eq!(paths.len(), count);
+        assert!(
+            paths[count - 1]
+                .as_str()
+                .unwrap()
+                .starts_with("unresolved:/")
+        );
+    }
+}
+
+#[test]
+fn a_changed_format_is_a_call_of_the_unknown_tool() {
+    for field in ["hook_event_name", "tool_name", "tool_input", "cwd"] {
+        let event = event(Codex, &json!({field: 7}));
+        assert_eq!(
+            (event.phase, event.tool()),
+            (HookPhase::Before, "unknown"),
+            "{field}"
+        );
+    }
+    let renamed = HookEvent::parse(Codex, br#"{"call":"ls"}"#).unwrap();
+    assert_eq!(arguments(&renamed)["input"], json!({"call": "ls"}));
+}
+
+#[test]
+fn an_ambiguous_message_is_an_error_that_names_the_cause() {
+    let deep = "[".repeat(100_000);
+    for (message, cause) in [
+        (&b"[]"[..], "not a JSON object"),
+        (b"{}{}", "not valid"),
+        (b"{\"a\":\"\xff\"}", "UTF-8"),
+        (
+            br#"{"tool_input":{"command":"ls","command":"rm"}}"#,
+            "already has",
+        ),
+        (
+            br#"{"hook_event_name":"PostToolUse","hook_event_name":"x"}"#,
+            "already has",
+        ),
+        (deep.as_bytes(), "nested"),
+    ] {
+        let error = HookEvent::parse(Codex, message).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn an_outcome_has_its_status_and_any_result() {
+    use HookStatus::{Cancelled, Failed, Ok};
+    for (client, name, key, result, status) in [
+        (Codex, "PostToolUse", "tool_response", r#""cut \ud83d""#, Ok),
+        (
+            Codex,
+            "PostToolUse",
+            "tool_response",
+            r#"{"isError":true}"#,
+            Failed,
+        ),
+        (
+            ClaudeCode,
+            "PostToolUse",
+            "tool_response",
+            r#"{"interrupted":true}"#,
+            Cancelled,
+        ),
+        (
+            ClaudeCode,
+            "PostToolUseFailure",
+            "error",
+            r#""Exit code 1""#,
+            Failed,
+        ),
+        (
+            GeminiCli,
+            "AfterTool",
+            "tool_response",
+            r#"{"error":{}}"#,
+            Failed,
+        ),
+    ] {
+        let message = format!(r#"{{"hook_event_name":"{name}","{key}":{result}}}"#);
+        let event = HookEvent::parse(client, message.as_bytes()).unwrap();
+        assert_eq!(
+            (event.phase, event.result()),
+            (HookPhase::After(status), result)
+        );
+    }
+}
+
+#[test]
+fn only_the_messages_of_one_call_share_a_pairing_key() {
+    let key = |fields| event(Codex, &fields).pairing_key();
+    let before = key(json!({}));
+    assert_eq!(
+        before,
+        key(json!({"hook_event_name": "PostToolUse", "tool_response": ""}))
+    );
+    assert_ne!(before, key(json!({"session_id": "other"})));
+    assert_ne!(before, key(json!({"tool_input": {"command": "pwd"}})));
+    let with_id = key(json!({"tool_use_id": "1"}));
+    assert_eq!(
+        with_id,
+        key(json!({"tool_use_id": "1", "cwd": "/after/cd"}))
+    );
+    assert_ne!(with_id, key(json!({"tool_use_id": "2"})));
+}
+
+#[test]
+fn only_the_managed_entrys_calls_are_skipped() {
+    let is_skipped = |client, tool, server| {
+        let fields = json!({
+            "tool_name": tool, "tool_input": {"server": server}, "mcp_server": {"name": server},
+        });
+        event(client, &fields).is_managed_mcp("own")
+    };
+    assert!(is_skipped(ClaudeCode, "mcp__own__pay", "own"));
+    assert!(is_skipped(Codex, "mcp__own__pay", ""));
+    assert!(is_skipped(Codex, "read_mcp_resource", "own"));
+    assert!(!is_skipped(Codex, "read_mcp_resource", "other"));
+    assert!(!is_skipped(Codex, "mcp__own2__pay", ""));
+    assert!(!is_skipped(ClaudeCode, "mcp__own__x__pay", "own__x"));
+    assert!(!is_skipped(ClaudeCode, "Bash", "own"));
+    assert!(!is_skipped(GeminiCli, "mcp__own__pay", "own"));
+}
