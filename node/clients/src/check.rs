@@ -27,11 +27,13 @@ pub enum ClientRisk {
     Writable,
     /// A known server has tools that destroy, execute, pay or handle credentials.
     DangerousTools,
+    /// An administrator's file is missing or weakened.
+    Unmanaged,
 }
 
 impl ClientRisk {
     /// Each with its stable code and what it means.
-    pub const ALL: [(Self, &'static str, &'static str); 7] = [
+    pub const ALL: [(Self, &'static str, &'static str); 8] = [
         (
             Self::Bypass,
             "bypass",
@@ -62,6 +64,11 @@ impl ClientRisk {
             Self::DangerousTools,
             "dangerous-tools",
             "a known server has dangerous tools",
+        ),
+        (
+            Self::Unmanaged,
+            "unmanaged",
+            "a managed file is missing or weakened",
         ),
     ];
 

@@ -47,6 +47,9 @@ pub enum FileFault {
     /// The file has merge conflict markers.
     #[error("unresolved merge conflict; resolve it first")]
     Merge,
+    /// An extension of JSON that this client lacks.
+    #[error("the client does not accept {syntax} in this file; remove it")]
+    Rejected { syntax: &'static str },
     /// A quote or an escape is wrong.
     #[error("a string is unterminated, or contains an invalid character or escape")]
     Text,

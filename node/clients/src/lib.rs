@@ -5,6 +5,7 @@
 //! - [`Import::check`] finds the risks in the file.
 //! - [`backup_of`] and [`check_backup`] recognise and search the copies that clients make.
 //! - [`snippet`] generates configuration to paste into a client's file.
+//! - [`managed`] generates and checks an administrator's files for coding agents.
 //! - [`files`] replaces a file and keeps a backup until it is restored or deleted. It is the only
 //!   module that accesses the disk.
 //!
@@ -43,6 +44,7 @@ mod import;
 mod json;
 mod launch;
 pub mod limits;
+pub mod managed;
 mod search;
 mod secret;
 mod sensitive;
