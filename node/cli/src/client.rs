@@ -24,7 +24,7 @@ pub(crate) use self::saved_login::SavedLogins;
 use tollbook_api::{PENDING_HEADER, PendingChange, Problem};
 use tollbook_control::dir::{DirError, read_token};
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_upstream::tls::{TlsFileError, explain_handshake};
+use tollbook_upstream::tls::{PrivateCa, TlsFileError, explain_handshake};
 
 use self::tls::NodeTrust;
 
@@ -402,6 +402,21 @@ pub(crate) async fn exchange(
         Ok((status, read_whole(url, response).await?))
     };
     within(ANSWER_WITHIN, url, asked).await
+}
+
+/// Like [`exchange`], but blocks, trusts only `ca`, and leaves the time limit to the caller.
+pub(crate) fn exchange_trusting(
+    ca: Option<PrivateCa>,
+    url: &Url,
+    request: request::Builder,
+    body: Bytes,
+) -> Result<(StatusCode, Bytes), ClientError> {
+    let known = ca.map_or_else(|| NodeTrust::Exactly(Vec::new()), NodeTrust::Ca);
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.map_err(ClientError::Runtime)?.block_on(async {
+        let response = send(url, &known, request, body).await?;
+        Ok((response.status(), read_whole(url, response).await?))
+    })
 }
 
 /// Sends a request over a new connection, and returns once the response headers arrive.

@@ -28,6 +28,7 @@ mod doctor;
 mod failure;
 mod findings;
 mod grant;
+mod hook;
 mod init;
 mod join;
 mod load;
@@ -161,6 +162,7 @@ enum TopLevelCommand {
     #[command(subcommand)]
     Client(client::ClientCommand),
     Connect(connect::Connect),
+    Hook(hook::HookArgs),
     /// List, inspect, rename and offboard users
     #[command(subcommand, alias = "owner")]
     User(credential::UserSubcommand),
@@ -267,6 +269,12 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
 /// Runs one command line; the first argument is the binary's name.
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.collect();
+    // A hook runs twice for each tool call, so it does not wait for the other commands' parsers.
+    if arguments.get(1).is_some_and(|word| word == "hook")
+        && let Ok(asked) = hook::HookArgs::try_parse_from(arguments.iter().skip(1))
+    {
+        return hook::run(&asked).into();
+    }
     // Not a hidden subcommand, because clap offers those in tips and shell completions.
     let ran = if arguments.get(1).is_some_and(|word| word == "confine") {
         sandbox::SandboxArgs::try_parse_from(arguments.into_iter().skip(1)).map(sandbox::run)
@@ -329,6 +337,7 @@ fn run(command: TopLevelCommand, asked: Option<OutputForm>) -> Result<Exit, Fail
         TopLevelCommand::Audit(audit) => audit::run(audit, form.plain()?),
         TopLevelCommand::Destination(command) => destination::run(command, form.plain()?),
         TopLevelCommand::Connect(asked) => connect::run(&asked),
+        TopLevelCommand::Hook(asked) => Ok(hook::run(&asked)),
         TopLevelCommand::Load(load) => load::run(load, form.plain()?),
         TopLevelCommand::Completion(asked) => manual::completion(&asked, Cli::command()),
         TopLevelCommand::Man(asked) => manual::man(asked, Cli::command()),

@@ -1,8 +1,10 @@
 //! `tollbook client`: generates, checks and imports MCP client configuration.
 
 mod check;
+mod config;
 mod import;
 mod locate;
+mod managed;
 
 use std::path::PathBuf;
 
@@ -25,6 +27,13 @@ pub(super) enum ClientCommand {
     /// Print the configuration that an MCP client needs for a grant, without the token
     #[command(after_help = "Example:\n  tollbook client snippet ci-bot --for cursor")]
     Snippet(SnippetArgs),
+    /// Write the managed settings of Claude Code, Codex and Gemini CLI (offline)
+    ///
+    /// With these files, the gateway checks each call of a built-in tool, and is the only MCP
+    /// server. They contain no secret. Exits with 6 if a file exists with other content.
+    #[command(after_help = "Example:\n  \
+        tollbook client config --managed --gateway https://gateway.example.com --out managed")]
+    Config(config::ManagedConfigArgs),
     /// Report the risks in MCP clients' configuration files (offline)
     ///
     /// Finds servers that bypass the gateway, plaintext secrets, unpinned packages, plain HTTP,
@@ -32,6 +41,7 @@ pub(super) enum ClientCommand {
     /// prints no secret. Exits with 3 on a severe finding, or else with 4 on an unreadable file.
     #[command(after_help = "Examples:\n  \
         tollbook client check\n  \
+        tollbook client check --managed --gateway gateway.example.com\n  \
         tollbook client check . --gateway gateway.example.com --output sarif")]
     Check(check::ClientCheckArgs),
     /// Find secrets in MCP client configuration, and move its servers behind the gateway
@@ -73,9 +83,18 @@ enum SnippetEndpoint {
 pub(super) fn run(command: ClientCommand, form: OutputForm) -> Result<Exit, Failure> {
     match command {
         ClientCommand::Check(asked) => check::run(&asked, form),
+        ClientCommand::Config(asked) => config::run(&asked, form.plain()?),
         ClientCommand::Snippet(asked) => {
             let output = form.plain()?;
             let grant: api::Grant = asked.node.client()?.get(&["grants", &asked.grant])?;
+            if grant.hooks {
+                return Err(Failure::Argument {
+                    name: "GRANT",
+                    found: asked.grant,
+                    wanted: "a grant for MCP servers; for hooks, run `tollbook client config \
+                             --managed`",
+                });
+            }
             let search = [
                 grant.address.trim_end_matches("/mcp/"),
                 tollbook_gate::inbound::SEARCH_PATH,

@@ -26,7 +26,7 @@ const TOP_LEVEL: Overview = Overview {
             "Control access to tools",
             "server credential policy set grant approval lock",
         ),
-        ("Connect clients", "client connect"),
+        ("Connect clients", "client connect hook"),
         ("Manage users", "user role sso two-person"),
         ("Audit calls and changes", "audit destination"),
         (

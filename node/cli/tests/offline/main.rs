@@ -9,6 +9,8 @@
 mod aliases;
 mod client_check;
 mod help;
+mod hook;
+mod managed;
 mod policy;
 mod usage;
 

@@ -18,10 +18,13 @@ use tollbook_clients::limits::JSON_BYTES_MAX;
 use tollbook_clients::{
     CheckContext, Client, ClientFinding, ClientRisk, ReadError, check_backup, read,
 };
+use tollbook_hooks::HookClient;
 use tollbook_upstream::text_files::plain;
 
 use super::harmless;
 use super::locate::{self, LocatedFiles};
+use super::managed::{self, SYSTEM_DIRECTORY};
+use crate::commands::hook::{hook_client, is_protected};
 use crate::commands::{Exit, Failure, OutputForm, note, out, sarif};
 
 /// Tools that a finding names for each class.
@@ -45,6 +48,19 @@ pub(in crate::commands) struct ClientCheckArgs {
     /// The gateway's URL or host; repeatable. Every other server is then a severe finding
     #[arg(long, value_name = "URL", value_parser = host)]
     gateway: Vec<String>,
+    /// Check the files of `client config --managed` instead, under DIR [default: /etc]
+    #[arg(
+        long,
+        value_name = "DIR",
+        num_args = 0..=1,
+        default_missing_value = SYSTEM_DIRECTORY,
+        requires = "gateway",
+        conflicts_with = "paths"
+    )]
+    managed: Option<PathBuf>,
+    /// With --managed: claude-code, codex or gemini-cli; repeatable [default: all three]
+    #[arg(long = "for", value_name = "CLIENT", value_parser = hook_client, requires = "managed")]
+    clients: Vec<HookClient>,
     /// Also exit with 3 if there are warnings
     #[arg(long)]
     deny_warnings: bool,
@@ -79,7 +95,37 @@ fn host(text: &str) -> Result<String, &'static str> {
     ))
 }
 
-pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Failure> {
+/// The findings in an administrator's files, and the number of files.
+fn managed_rows(asked: &ClientCheckArgs, root: &Path) -> (Vec<ClientCheckRow>, usize) {
+    let is_gateway = |text: &str| {
+        let Ok(url) = Url::parse(text) else {
+            return false;
+        };
+        let names = [host(text), host(url.host_str().unwrap_or_default())];
+        is_protected(&url)
+            && names
+                .iter()
+                .flatten()
+                .any(|name| asked.gateway.contains(name))
+    };
+    let (mut rows, mut files) = (Vec::new(), 0);
+    for client in managed::selected(&asked.clients) {
+        let report = managed::inspect(root, client, &is_gateway);
+        let client = match client {
+            HookClient::ClaudeCode => Client::ClaudeCode,
+            HookClient::Codex => Client::Codex,
+            HookClient::GeminiCli => Client::Gemini,
+        };
+        files += report.files;
+        for (path, finding) in report.findings {
+            rows.extend(rows_of(client, &path, vec![finding], None));
+        }
+    }
+    (rows, files)
+}
+
+/// The findings in users' and projects' files, and the number of files.
+fn user_rows(asked: &ClientCheckArgs) -> Result<(Vec<ClientCheckRow>, usize), Failure> {
     let mut found = if asked.paths.is_empty() {
         locate::found(&[])?
     } else {
@@ -102,6 +148,14 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Fai
             Err(why) => rows_of(*client, path, Vec::new(), Some(why)),
         });
     }
+    Ok((rows, found.files.len() + found.backups.len()))
+}
+
+pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Failure> {
+    let (rows, files) = match &asked.managed {
+        Some(root) => managed_rows(asked, root),
+        None => user_rows(asked)?,
+    };
     let printed = match form {
         OutputForm::Sarif => out::json(&sarif_log(&rows)),
         OutputForm::Json | OutputForm::Jsonl => {
@@ -117,7 +171,7 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Fai
     let (severe, warnings) = (errors - unreadable, rows.len() - errors);
     note(&format!(
         "{} checked, {}, {}",
-        plural(found.files.len() + found.backups.len() - unreadable, "file"),
+        plural(files - unreadable, "file"),
         plural(severe, "severe finding"),
         plural(warnings, "warning")
     ));
