@@ -390,7 +390,10 @@ impl History {
         match self.state(ObjectKind::Pinning, server, index).0 {
             ObjectState::Exists(pinning) => Some(pinning.get("mode") != Some("note")),
             ObjectState::Absent => Some(false),
-            ObjectState::Unknown => None,
+            ObjectState::Unknown => {
+                let server = self.state(ObjectKind::Server, server, index).0.fields()?;
+                (server.get("transport") == Some("hooks")).then_some(false)
+            }
         }
     }
 
