@@ -9,6 +9,7 @@ use thiserror::Error;
 use tollbook_policy::json::{self, Json, Kind, ParseError, ProfileLimits, Value};
 
 use crate::client::HookClient;
+use crate::repair::without_lone_surrogates;
 use crate::tools::{BuiltInCall, ToolUse};
 use crate::{MAX_MESSAGE_BYTES, paths};
 
@@ -42,7 +43,7 @@ pub enum HookStatus {
 /// Why a message cannot be read. The text never quotes the message.
 #[derive(Debug, Error)]
 pub enum HookError {
-    #[error("the hook message is not UTF-8")]
+    #[error("the hook message is not UTF-8, or has half of a surrogate pair")]
     Encoding,
     #[error("the hook message is not valid, unambiguous JSON: {0}")]
     Json(ParseError),
@@ -74,10 +75,10 @@ impl HookEvent {
     /// An unknown event counts as a call of the tool `unknown`. A message that reports an outcome
     /// only has to be well-formed, because a tool's output can have any text.
     pub fn parse(client: HookClient, body: &[u8]) -> Result<Self, HookError> {
-        let text = String::from_utf8_lossy(body);
-        let is_utf8 = matches!(text, Cow::Borrowed(_));
-        let message = json::parse_syntax(text.into_owned(), &LIMITS).map_err(|error| {
-            if is_utf8 {
+        let text = without_lone_surrogates(&String::from_utf8_lossy(body));
+        let is_intact = text.as_bytes() == body;
+        let message = json::parse_syntax(text, &LIMITS).map_err(|error| {
+            if is_intact {
                 HookError::Json(error)
             } else {
                 HookError::Encoding
@@ -100,7 +101,7 @@ impl HookEvent {
                 .count()
                 == 1;
         if !is_after {
-            if !is_utf8 {
+            if !is_intact {
                 return Err(HookError::Encoding);
             }
             json::check_profile(&message, &LIMITS)

@@ -6,6 +6,7 @@
 mod client;
 mod event;
 mod paths;
+mod repair;
 mod tools;
 
 use std::time::Duration;

@@ -122,6 +122,7 @@ fn an_ambiguous_message_is_an_error_that_names_the_cause() {
     for (message, cause) in [
         (&b"[]"[..], "not a JSON object"),
         (b"{}{}", "not valid"),
+        (br#"{"a":"\ud83d"}"#, "surrogate"),
         (b"{\"a\":\"\xff\"}", "UTF-8"),
         (
             br#"{"tool_input":{"command":"ls","command":"rm"}}"#,
@@ -142,7 +143,13 @@ fn an_ambiguous_message_is_an_error_that_names_the_cause() {
 fn an_outcome_has_its_status_and_any_result() {
     use HookStatus::{Cancelled, Failed, Ok};
     for (client, name, key, result, status) in [
-        (Codex, "PostToolUse", "tool_response", r#""cut \ud83d""#, Ok),
+        (
+            Codex,
+            "PostToolUse",
+            "tool_response",
+            r#""\\ud83d \ud83d\ude00 \ud83e""#,
+            Ok,
+        ),
         (
             Codex,
             "PostToolUse",
@@ -174,6 +181,7 @@ fn an_outcome_has_its_status_and_any_result() {
     ] {
         let message = format!(r#"{{"hook_event_name":"{name}","{key}":{result}}}"#);
         let event = HookEvent::parse(client, message.as_bytes()).unwrap();
+        let result = &*result.replace("d83e", "fffd");
         assert_eq!(
             (event.phase, event.result()),
             (HookPhase::After(status), result)
