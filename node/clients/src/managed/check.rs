@@ -175,12 +175,10 @@ impl ManagedDocument {
         }
         let least = timeout(client);
         field(hook, "timeout")
-            .as_u64()
-            .is_none_or(|timeout| timeout < least)
+            .as_f64()
+            .is_none_or(|timeout| timeout < least as f64)
             .then(|| {
-                format!(
-                    "the client can give up before the hook does; set `timeout` to {least} or more"
-                )
+                format!("the client can give up first; set `timeout` to a number, at least {least}")
             })
     }
 
