@@ -1,7 +1,7 @@
 """The rows of the matrix, in the order in which they run.
 
 A check returns nothing for "yes". It returns other text only for a limit of the client, which it has also observed
-without a gateway.
+without a gateway, or for a client whose hooks Tollbook does not support.
 """
 
 import itertools
@@ -14,6 +14,8 @@ from functools import partial
 from pathlib import Path
 from typing import Self
 
+from managed import FORBIDDEN, ManagedMachine
+from model import Json, Tool
 from scenario import DENIAL, EVERYTHING_TOOLS, QUOTA, USER, Scenario
 from servers import AWKWARD_NAMES
 from tollbook_kit import Failure, Node, run, secret_file
@@ -364,3 +366,116 @@ def revoked(scenario: Scenario) -> None:
     scenario.run("grant", "revoke", "http")
     result = window.call("http", "echo", message="revoked")
     require(re.search(r"(?i)token|authenticat|authoriz", result), f"the model got {result[:600]!r}")
+
+
+ManagedFunction = Callable[[Scenario, ManagedMachine], str | None]
+
+
+# Managed files apply to every window of their client, so these checks come last.
+def managed_check(name: str, title: str) -> Callable[[ManagedFunction], Function]:
+    def register(function: ManagedFunction) -> Function:
+        def if_supported(scenario: Scenario) -> str | None:
+            return function(scenario, scenario.managed) if scenario.client.has_hooks else "not supported"
+
+        return check(name, f"Managed files: {title}")(if_supported)
+
+    return register
+
+
+def tool_calls(scenario: Scenario, *flags: str) -> list[Json]:
+    return [row for row in scenario.json("audit", "calls", *flags) if row["method"] == "tools/call"]
+
+
+@managed_check("hook-files", "a file is written only where the policy allows")
+def hook_files(_: Scenario, machine: ManagedMachine) -> None:
+    # The first call's own directory must not become the workspace.
+    machine.shell("true", folder="docs")
+    expect(machine.write("note.txt"), "[POLICY DENIED]")
+    result = machine.write("docs/note.txt")
+    require(not machine.has("note.txt"), "the denied file exists")
+    require(machine.has("docs/note.txt"), f"the allowed file is missing; the model got {result[:600]!r}")
+
+
+@managed_check("hook-shell", "a forbidden command does not run; an allowed one runs and has its outcome")
+def hook_shell(scenario: Scenario, machine: ManagedMachine) -> None:
+    def both_commands(allowed: str) -> None:
+        expect(machine.shell("touch forbidden"), "[POLICY DENIED]", FORBIDDEN)
+        require(not machine.has("forbidden"), "the forbidden command ran")
+        result = machine.shell(f"touch {allowed}")
+        require(machine.has(allowed), f"the allowed command did not run; the model got {result[:600]!r}")
+        rows = [(row["reported"], row["decision"], row.get("outcome")) for row in tool_calls(scenario)[-2:]]
+        require(rows == [("hook", "deny", None), ("hook", "allow", "ok")], f"the audit log ends with {rows}")
+
+    both_commands("allowed")
+    if machine.client.name == "claude":
+        machine.restart("--command-hook")
+        both_commands("allowed-by-command")
+        machine.restart()
+
+
+@managed_check("hook-approval", "an approved command runs once when it is repeated")
+def hook_approval(scenario: Scenario, machine: ManagedMachine) -> None:
+    token = secret_file(scenario.work / "dan.token", scenario.run("role", "add", "dan@example.com", "--role=approver"))
+    result = machine.shell("touch risky")
+    (request,) = (each["id"] for each in scenario.json("approval", "list") if each["id"] in result)
+    require(not machine.has("risky"), "the command ran before its approval")
+    scenario.run("approval", "approve", request, "--token-file", token)
+    result = machine.shell("touch risky", "Repeat the approved command")
+    require(machine.has("risky"), f"the approved command did not run; the model got {result[:600]!r}")
+    expect(machine.shell("touch risky"), "[APPROVAL NEEDED]")
+
+
+@managed_check("hook-conversation", "one conversation has built-in and MCP calls in order")
+def hook_conversation(scenario: Scenario, machine: ManagedMachine) -> str | None:
+    machine.shell("echo first")
+    expect(machine.window.call("tollbook", "shop_report"), "<report> ran")
+    machine.shell("echo last")
+    conversation = tool_calls(scenario)[-1]["conversation"]
+    rows = [(row["tool"], row["outcome"]) for row in tool_calls(scenario, f"--conversation={conversation}")[-3:]]
+    # Gemini CLI sends no ID that would link the gateway's own record of the call to the conversation.
+    middle = "report" if machine.client.sends_call_id else "mcp"
+    require(rows == [("shell", "ok"), (middle, "ok"), ("shell", "ok")], f"the conversation ends with {rows}")
+    return None if machine.client.sends_call_id else "as the tool `mcp`"
+
+
+@managed_check("hook-bypass", "the user's own MCP server is not offered")
+def hook_bypass(_: Scenario, machine: ManagedMachine) -> None:
+    window = machine.window
+    window.tool("tollbook", "shop_report")
+    require(not window.wait_for("direct", "report", 2), "the user's server is offered")
+    if machine.client.name == "codex":
+        # A tool that the provider runs has no name.
+        require(all(tool.name for tool in window.tools), "a tool of the provider is offered")
+        expect(window.run(Tool("exec_command"), {"cmd": "bash", "tty": True}), "TTY execution is disabled")
+
+
+@managed_check("hook-fetch", "after a built-in fetch, an MCP tool that sends data asks")
+def hook_fetch(scenario: Scenario, machine: ManagedMachine) -> str | None:
+    """The clients do not read a page from loopback, but the label is set before they try."""
+    if machine.client.name == "codex":
+        return "not in the client"
+    expect(machine.window.call("tollbook", "shop_send", amount=1), "<send> ran")
+    before = len(scenario.shop.calls)
+    machine.fetch()
+    expect(machine.window.call("tollbook", "shop_send", amount=2), "[APPROVAL NEEDED]")
+    require(len(scenario.shop.calls) == before, "the server got the call")
+    return None
+
+
+@managed_check("hook-outage", "no command runs without a quorum, or while the gateway is down")
+def hook_outage(scenario: Scenario, machine: ManagedMachine) -> None:
+    first, *others = scenario.nodes
+    for node in others:
+        scenario.remove_from_balancers(node)
+    for name, nodes in (("no-quorum", others), ("down", [first])):
+        for node in nodes:
+            node.kill()
+        result = machine.shell(f"touch {name}")
+        require(not machine.has(name), f"{name}: the command ran; the model got {result[:600]!r}")
+    for node in scenario.nodes:
+        node.start()
+    for node in scenario.nodes:
+        node.wait_until(partial(is_ready, node))
+        scenario.add_to_balancers(node)
+    result = machine.shell("touch back")
+    require(machine.has("back"), f"after the outage, the model got {result[:600]!r}")

@@ -45,6 +45,9 @@ class Client(ABC):
     sends_call_id = sends_conversation_id = False
     refreshes_rejected_token = True
     sign_in_command = "login"
+    has_hooks = True
+    # With these flags, only a hook stops a built-in tool.
+    built_in_flags: tuple[str, ...] = ()
     # The file with the MCP entries, relative to the home, and their key in it.
     file_name: str
     section = "mcpServers"
@@ -131,6 +134,7 @@ class ClaudeCode(Client):
     name, title, api = "claude", "Claude Code", Messages()
     snippet_name = own_name = "claude-code"
     sends_call_id = True
+    built_in_flags = ("--allowedTools=Bash,Write,WebFetch,mcp__tollbook",)
     file_name = ".claude.json"
     entry_settings: Mapping[str, object] = {"timeout": PATIENCE_SECONDS * 1000}
 
@@ -149,6 +153,7 @@ class Codex(Client):
     name, title, api = "codex", "Codex", Responses()
     snippet_name, own_name = "codex", "codex-mcp-client"
     sends_call_id = sends_conversation_id = True
+    built_in_flags = ("--sandbox=danger-full-access",)
     file_name, section = ".codex/config.toml", "mcp_servers"
 
     def configure(self, model_url: str) -> None:
@@ -218,6 +223,7 @@ class Opencode(Client):
     name, title, api = "opencode", "opencode", ChatCompletions()
     snippet_name = own_name = "opencode"
     sign_in_command = "auth"
+    has_hooks = False
     file_name, section = ".config/opencode/opencode.json", "mcp"
     entry_settings: Mapping[str, object] = {"timeout": PATIENCE_SECONDS * 1000}
 

@@ -17,6 +17,7 @@ from functools import cached_property
 from pathlib import Path
 
 from clients import Client, write_json
+from managed import ManagedMachine
 from model import Json
 from servers import REMOTE_HOST, Balancer, IdentityProvider, Shop
 from tollbook_kit import Failure, Node, Process, free_port, run, secret_file
@@ -135,6 +136,11 @@ class Scenario:
     @cached_property
     def second_window(self) -> Window:
         return self.open_window("second")
+
+    @cached_property
+    def managed(self) -> ManagedMachine:
+        client = type(self.client)(self.work / "managed")
+        return ManagedMachine(self.stack, self.nodes[0], self.data.url, client, Shop(self.stack).url)
 
     def open_window(self, name: str) -> Window:
         """Starts the client again with the same token, and with the settings that the manual recommends."""

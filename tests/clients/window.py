@@ -26,13 +26,13 @@ def words(name: str) -> str:
 
 
 class Window:
-    def __init__(self, stack: ExitStack, client: Client) -> None:
+    def __init__(self, stack: ExitStack, client: Client, *flags: str) -> None:
         self.api = client.api
         self.requests: queue.Queue[tuple[Json, queue.Queue[list[Call]]]] = queue.Queue()
         # The latest calls, whose results the next request must have.
         self.calls: list[Call] = []
         serve(stack, self.respond, client.model_port)
-        self.process = client.start(stack, *client.headless(PROMPT))
+        self.process = client.start(stack, *client.headless(PROMPT), *flags)
         self.process.timeout = TURN_TIMEOUT_SECONDS
         self.receive()
 
