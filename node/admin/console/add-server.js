@@ -58,6 +58,7 @@ function connection() {
       added = await saveServer(values, added);
       const { name, tools, warnings = [] } = added;
       nameField.querySelector("input")?.setAttribute("readonly", "");
+      if (added.hooks) return leave("Hooks server added.", "add-server", { name });
       if (tools && !warnings.length)
         return leave(`Connected. The server has ${counted(tools, "tool")}.`, "add-server", {
           name,
@@ -117,7 +118,7 @@ async function policyStep({ name, read_only }) {
       found.library
         ? `From the policy library's entry ${found.library.name}. `
         : "From each tool's name, description and schema. Check the classes before you apply it. ",
-      "All other tools are denied.",
+      found.tools.length > 0 && "All other tools are denied.",
     ),
     found.library?.notes.map((note) => notice("neutral", prose(note))),
     found.quarantined.length > 0 &&
@@ -132,17 +133,18 @@ async function policyStep({ name, read_only }) {
       el("input", { type: "hidden", name: "name", value: name }),
       checkbox("Allow only tools that read", { name: "read_only", checked: !!read_only }),
     ),
-    dataTable(
-      found.tools,
-      [
-        ["Tool", (tool) => tool.name],
-        ["Classes", ({ classes }) => classes.join(" "), ({ classes }) => classBadges(classes)],
-        ["Decision", ({ treatment }) => TREATMENTS[treatment]],
-        ["Limit", ({ limit }) => limit],
-        ["Why", ({ why }) => why, ({ why }) => prose(why)],
-      ],
-      "The server has no accepted tools.",
-    ),
+    found.tools.length > 0 &&
+      dataTable(
+        found.tools,
+        [
+          ["Tool", (tool) => tool.name],
+          ["Classes", ({ classes }) => classes.join(" "), ({ classes }) => classBadges(classes)],
+          ["Decision", ({ treatment }) => TREATMENTS[treatment]],
+          ["Limit", ({ limit }) => limit],
+          ["Why", ({ why }) => why, ({ why }) => prose(why)],
+        ],
+        "The server has no accepted tools.",
+      ),
     details("Policy as JSON", el("pre", {}, found.policy)),
     apply,
   );

@@ -39,7 +39,8 @@ function serverItems(servers, outcomes, denials) {
     const { name } = server;
     const named = () => el("strong", {}, name);
     const [rows = [], denied = []] = [outcomesOf.get(name), denialsOf.get(name)];
-    const [{ tone, text }, unknown] = [healthOf(server, rows), callsIn(rows, "unsure")];
+    const { tone, text } = healthOf(server, rows);
+    const unknown = server.hooks ? 0 : callsIn(rows, "unsure");
     const mayHaveRun =
       unknown > 0 && ` ${counted(unknown, "call")} may have run without an answer.`;
     const [held, view] = [

@@ -150,6 +150,7 @@ function argumentsOf(call, isAuditor) {
 /** @type {(call: Api["CallRow"]) => Child} */
 function story(call) {
   const { policy, outcome } = call;
+  const cause = !call.reported && call.cause;
   /** @type {(head: Child, ...text: Child[]) => Child} */
   const step = (head, ...text) => el("li", {}, box("", head), box("faint", text));
   const decisions = (call.approvals ?? []).map(({ person: approver, decision, reason, t }) =>
@@ -181,6 +182,7 @@ function story(call) {
       foreign(call.message),
       !isLocked && call.reason && [" (", foreign(call.reason), ")"],
       isDenied && call.request && " The call needed approval.",
+      call.reported && " The client reported this call and enforced the decision.",
     ),
     isDenied && decisions,
     isDenied &&
@@ -195,13 +197,12 @@ function story(call) {
           outcomeBadge(outcome),
           call.duration_us !== null && [" after ", duration(call.duration_us)],
         ],
-        call.cause && [
-          call.cause === "locked" ? "A lock interrupted the call" : foreign(call.cause),
-          ". ",
-        ],
+        cause && [cause === "locked" ? "A lock interrupted the call" : foreign(cause), ". "],
+        outcome === "not_reported" && "The client has reported no result. The call may have run.",
         !!call.bytes && `The response had ${counted(call.bytes, "byte")}. `,
         call.inspected && `It was ${call.inspected} by the policy. `,
         toneOf(outcome) === "unsure" &&
+          !call.reported &&
           "The call may have run. Check on the server before you repeat it.",
       ),
   ];

@@ -11,6 +11,7 @@ const SERIES = [
   ["deny", "Denied"],
   ["error", "Errors"],
   ["unsure", "Outcome unknown"],
+  ["neutral", "Not reported"],
 ];
 
 /** @typedef {(x: (time: number) => number) => Child} Drawing */
@@ -68,11 +69,12 @@ const rangeOf = ({ since, now }, step) => [since - (since % step), now - (now % 
  * @type {(counts: Api["CallCounts"], step: number) => Child} */
 export function callsChart(counts, step) {
   if (!counts.total) return empty("No calls in this period.");
+  const series = SERIES.filter(([tone]) => tone !== "neutral" || callsIn(counts.rows, tone));
   const bars = Array.from(
     Map.groupBy(counts.rows, (row) => row.t ?? 0),
     ([t, rows]) => ({
       t,
-      parts: SERIES.map(([tone]) => callsIn(rows, tone)),
+      parts: series.map(([tone]) => callsIn(rows, tone)),
       total: callsIn(rows),
     }),
   ).sort((one, two) => one.t - two.t);
@@ -96,19 +98,19 @@ export function callsChart(counts, step) {
           count > 0 &&
           shape(
             "rect",
-            { ...place, class: SERIES[at][0] },
-            shape("title", {}, `${SERIES[at][1]}: ${number(count)}`),
+            { ...place, class: series[at][0] },
+            shape("title", {}, `${series[at][1]}: ${number(count)}`),
           )
         );
       });
     }),
   ];
   const data = table(
-    ["From", ...SERIES.map(([, label]) => label)],
+    ["From", ...series.map(([, label]) => label)],
     bars.map(({ t, parts }) => [time(t), ...parts.map(number)]),
   );
   return [
-    legend(SERIES),
+    legend(series),
     chart("Calls by outcome", HEIGHT, rangeOf(counts, step), draw, data, AXIS_PIXELS),
   ];
 }
@@ -120,7 +122,7 @@ export function latencyChart(counts, step) {
     .filter(({ outcome, p50_us }) => outcome === "ok" && p50_us !== null)
     .map(({ t, p50_us, p99_us }) => ({ t: t ?? 0, p50: p50_us ?? 0, p99: p99_us ?? 0 }))
     .sort((one, two) => one.t - two.t);
-  if (!points.length) return empty("No call has succeeded in this period.");
+  if (!points.length) return empty("No call to an MCP server has succeeded in this period.");
   const { y, axis } = scale(Math.max(...points.map(({ p99 }) => p99)), duration);
   /** @type {Drawing} */
   const draw = (x) => [

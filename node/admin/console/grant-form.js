@@ -33,6 +33,9 @@ export async function issueGrant(values) {
   });
   return [
     notice("allow", `Grant ${made.name} created.`),
+    made.hooks &&
+      !made.owner &&
+      notice("unsure", "It has no user, so it shares no data labels with an MCP grant."),
     made.link
       ? [
           line(

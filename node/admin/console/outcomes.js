@@ -14,6 +14,7 @@ export const OUTCOMES = new Map([
   ["cancelled", ["unsure", "Cancelled"]],
   ["detached", ["unsure", "Client left"]],
   ["unknown", ["unsure", "Unknown"]],
+  ["not_reported", ["neutral", "Not reported"]],
   ["open", ["neutral", "In progress"]],
 ]);
 const ANSWERED = ["ok", "tool_error", "rpc_error"];
@@ -41,6 +42,7 @@ export const callsIn = (rows, tone) =>
  * @type {(server: Api["Server"], rows?: Api["CountRow"][]) =>
  *   {tone: Tone, text: string, failure?: Api["CountRow"]}} */
 export function healthOf(server, rows = []) {
+  if (server.hooks) return { tone: "neutral", text: "Runs in clients" };
   const [answer, failure] = [ANSWERED, UNANSWERED].map((outcomes) =>
     rows
       .filter(({ outcome }) => outcomes.includes(`${outcome}`))

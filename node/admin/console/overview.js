@@ -129,7 +129,7 @@ function figuresOf({ rows, total }, since) {
     figure(
       "Median latency",
       duration(succeeded?.p50_us) || "–",
-      succeeded ? ["p99 ", duration(succeeded.p99_us)] : "No calls succeeded",
+      succeeded?.p99_us ? ["p99 ", duration(succeeded.p99_us)] : "No MCP calls succeeded",
     ),
   ];
 }

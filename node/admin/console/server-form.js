@@ -8,6 +8,7 @@ const TRANSPORTS = {
   http: "Streamable HTTP",
   sse: "HTTP with SSE (older servers)",
   stdio: "stdio (each node runs a program)",
+  hooks: "Hooks (the built-in tools of AI clients)",
 };
 const ON_CHANGE = {
   hold: "Quarantine it",
@@ -70,15 +71,22 @@ export function serverFields(server) {
       value: asLines(stdio?.environment, "="),
     }),
   );
+  const pinning = choice(
+    "When a tool changes",
+    Object.keys(ON_CHANGE),
+    { name: "on_change", value: server?.on_change ?? "hold" },
+    ON_CHANGE,
+  );
   /** @type {(transport: string) => void} */
   const reveal = (transport) => {
-    [remote.hidden, local.hidden] = [transport === "stdio", transport !== "stdio"];
+    [pinning.hidden, local.hidden] = [transport === "hooks", transport !== "stdio"];
+    remote.hidden = pinning.hidden || !local.hidden;
   };
   reveal(chosen);
   return [
     choice(
       "Transport",
-      Object.keys(TRANSPORTS),
+      Object.keys(TRANSPORTS).filter((one) => !server || one !== "hooks"),
       {
         name: "transport",
         value: chosen,
@@ -88,12 +96,7 @@ export function serverFields(server) {
     ),
     remote,
     local,
-    choice(
-      "When a tool changes",
-      Object.keys(ON_CHANGE),
-      { name: "on_change", value: server?.on_change ?? "hold" },
-      ON_CHANGE,
-    ),
+    pinning,
   ];
 }
 
@@ -106,6 +109,7 @@ function commandOf(text, server) {
 
 /** @type {(values: Record<string, string>, server?: Api["Server"]) => (string | undefined)[]} */
 export function serverWords({ name, transport, url, secret, on_change, ...texts }, server) {
+  if (transport === "hooks") return ["server", "add", name || "NAME", "--hooks"];
   const isLocal = transport === "stdio";
   const [flag, sign, text] = isLocal
     ? ["env", "=", texts.environment]
@@ -153,6 +157,7 @@ async function storeSecret(server, value) {
 /** Adds or updates the server. Settings that the form does not show stay as they are.
  * @type {(values: Record<string, string>, server?: Api["Server"]) => Promise<Api["Server"]>} */
 export async function saveServer({ name, transport, url, secret, on_change, ...texts }, server) {
+  if (transport === "hooks") return api("servers", { body: { name, hooks: true } });
   let connection;
   if (transport === "stdio") {
     const command = commandOf(texts.command, server);

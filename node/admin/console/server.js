@@ -33,7 +33,7 @@ export const classBadges = (classes) =>
 export async function page({ query, me }) {
   /** @type {Api["Server"]} */
   const server = await api(path("servers", query.name));
-  const { name } = server;
+  const { name, hooks } = server;
   /** @type {[Api["ServerTools"], Api["CallCounts"], (name: string) => Child]} */
   const [inventory, counts, warning] = await Promise.all([
     api(path("servers", name, "tools")),
@@ -52,7 +52,9 @@ export async function page({ query, me }) {
       foreign(failure.cause),
     ],
     Address: server.url ?? server.program?.command.join(" "),
-    "Client endpoint": server.named_endpoint ?? server.endpoint,
+    "Client endpoint": hooks
+      ? `${server.endpoint}CLIENT`
+      : (server.named_endpoint ?? server.endpoint),
     Headers: server.headers.map((one) => box("", `${one.name}: ${one.from}`)),
     OAuth: server.oauth && `${server.oauth.status} (${server.oauth.issuer})`,
     "OAuth expires": server.oauth?.expires && time(server.oauth.expires),
@@ -62,7 +64,7 @@ export async function page({ query, me }) {
     title(
       name,
       [
-        `${counted(server.tools, "tool")}, ${server.held} quarantined. `,
+        hooks ? "Hooks server. " : `${counted(server.tools, "tool")}, ${server.held} quarantined. `,
         link("View calls", "audit-log", { server: name }),
       ],
       lockButton(me, [[`Server ${name}`, { server: name }]]),
@@ -72,7 +74,7 @@ export async function page({ query, me }) {
     reviews(inventory, isAdministrator, () => warning(name)),
     box(
       "columns",
-      section("Connection", about, isAdministrator && connectionTest(name)),
+      section("Connection", about, isAdministrator && !hooks && connectionTest(name)),
       section("Calls in the last hour", callsChart(counts, 6e7)),
     ),
     card(
@@ -106,7 +108,9 @@ export async function page({ query, me }) {
               ),
           ],
         ],
-        "The server has not listed any tools.",
+        hooks
+          ? "AI clients report their built-in tools as shell, read, write, fetch, mcp, agent or unknown."
+          : "The server has not listed any tools.",
       ),
     ),
   ];
@@ -150,19 +154,20 @@ const connectionTest = (name) =>
 function changeButtons(server, warning) {
   const { name, revision } = server;
   return [
-    dialogButton("Edit", "", () => ({
-      title: `Edit ${name}`,
-      about: warning(),
-      label: "Save server",
-      fields: serverFields(server),
-      words: (values) => serverWords({ ...values, name }, server),
-      run: async (values) => {
-        const { warnings = [] } = await saveServer({ ...values, name }, server);
-        return warnings.length
-          ? refresh(["Server saved, with warnings: ", prose(warnings.join("; "))], "unsure")
-          : refresh("Server saved.");
-      },
-    })),
+    !server.hooks &&
+      dialogButton("Edit", "", () => ({
+        title: `Edit ${name}`,
+        about: warning(),
+        label: "Save server",
+        fields: serverFields(server),
+        words: (values) => serverWords({ ...values, name }, server),
+        run: async (values) => {
+          const { warnings = [] } = await saveServer({ ...values, name }, server);
+          return warnings.length
+            ? refresh(["Server saved, with warnings: ", prose(warnings.join("; "))], "unsure")
+            : refresh("Server saved.");
+        },
+      })),
     dialogButton("Remove", "danger", () => ({
       title: `Remove ${name}?`,
       about: [warning(), line("Clients can no longer reach this server. This cannot be undone.")],

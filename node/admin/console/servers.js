@@ -39,8 +39,8 @@ export async function page(view) {
           [
             "Tools",
             ({ tools }) => tools,
-            ({ tools, held }) => [
-              number(tools),
+            ({ tools, held, hooks }) => [
+              hooks ? "Built-in" : number(tools),
               held > 0 && [" ", badge("unsure", `${number(held)} quarantined`)],
             ],
           ],
