@@ -168,7 +168,7 @@ fn files_refuse_what_cannot_apply_to_a_hooks_server() {
         ),
     ] {
         let file = fixture.file("c.yaml", &text);
-        assert_has(&fixture.run(&format!("apply {file}"), 1), reason);
+        assert_has(&fixture.run(&format!("apply {file}"), 2), reason);
     }
 }
 
