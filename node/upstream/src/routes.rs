@@ -78,6 +78,9 @@ pub enum RouteError {
     /// A configured header is invalid.
     #[error("a header configured for the server is invalid")]
     Header(#[source] HeaderError),
+    /// The server has no upstream.
+    #[error("a hooks server has no address, because AI clients run its tools themselves")]
+    Hooks,
     /// A network is not in CIDR notation.
     #[error("`{found}` is not a network; use CIDR notation, such as `10.0.0.0/8`")]
     Network { found: String },
@@ -143,6 +146,7 @@ impl Route {
                 let stdio = StdioServer::new(command, environment, writes);
                 stdio.map(Self::Stdio).map_err(RouteError::Stdio)
             }
+            Upstream::Hooks => Err(RouteError::Hooks),
         }
     }
 

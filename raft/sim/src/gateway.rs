@@ -523,5 +523,6 @@ const fn name_of(command: &Command) -> &'static str {
         Command::User(_) => "user",
         Command::Lock(_) => "lock",
         Command::Known(_) => "known_values",
+        Command::HookPut(..) => "hook_put",
     }
 }

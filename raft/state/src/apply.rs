@@ -178,6 +178,9 @@ impl State {
             Command::User(command) => self.user_command(entry, *command).unwrap_or_else(identity),
             Command::Lock(command) => self.lock_command(entry, *command).unwrap_or_else(identity),
             Command::Known(command) => self.known_command(entry, *command).unwrap_or_else(identity),
+            Command::HookPut(key, fact) => {
+                self.hooks.put(entry, key, fact).unwrap_or_else(identity)
+            }
             Command::GrantPut(put) => self.grant_put(entry, put),
             Command::GrantRevoke {
                 actor,

@@ -12,6 +12,7 @@ mod evidence;
 mod export;
 mod fields;
 mod grants;
+mod hooks;
 mod ids;
 mod known;
 mod locks;
@@ -56,6 +57,7 @@ pub use export::{
 pub use fields::{CallContext, IntentField, OutcomeField};
 pub(crate) use fields::{IntentParts, OutcomeParts, TaskReport};
 pub use grants::{GrantPut, GrantRotate};
+pub use hooks::{HookFact, HookFactKind, HookKey};
 pub use ids::{
     CallId, DayKey, GrantId, Handle, JoinTokenId, PolicyDigest, SealedDayKey, ServerId, TokenHash,
 };
@@ -109,7 +111,11 @@ pub struct Batch {
 
 /// The highest cluster version that this binary supports, which it reports in `NodeStart`. A state
 /// with a higher `version` has changes that this binary cannot follow.
-pub const MAX_CLUSTER_VERSION: u16 = 22;
+pub const MAX_CLUSTER_VERSION: u16 = 23;
+
+/// From this cluster version on, there are hooks servers, and policies can parse SQL statements and
+/// shell commands.
+pub const HOOKS: u16 = 23;
 
 /// From this cluster version on, there are sets of known values, a grant's owner can confirm a
 /// call, and a limit can ask for approval.
@@ -439,6 +445,8 @@ pub enum Command {
     Lock(Box<LockCommand>),
     /// See [`KnownCommand`].
     Known(Box<KnownCommand>),
+    /// Stores a fact for a later hook request, or removes it. Writes no record.
+    HookPut(HookKey, Option<HookFact>),
 }
 
 impl From<KnownCommand> for Command {
@@ -556,6 +564,7 @@ impl Command {
             Self::Export(command) => command.version(),
             Self::Lock(_) => LOCKS,
             Self::Known(_) => KNOWN_VALUES,
+            Self::HookPut(..) => HOOKS,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,
             Self::Sender(_) => SENDERS,

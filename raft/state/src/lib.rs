@@ -42,6 +42,7 @@ pub use self::audit::day_keys::{DISK_ROWS, DiskDayKey, StoredDayKey};
 pub use self::audit::destinations::Destination;
 pub use self::audit::entry::EntryMeta;
 pub use self::audit::payloads::PayloadFile;
+
 pub use self::calls::tasks::TASK_CAUSE;
 pub use self::dispatch::console::{TOKEN_ACTOR, link_actor};
 pub use self::dispatch::oauth::GATEWAY_ACTOR;
@@ -152,6 +153,7 @@ pub struct State {
     annotations: annotations::Annotations,
     directory: directory::UserTables,
     task_calls: BTreeMap<(GrantId, Handle), calls::tasks::TaskCall>,
+    hooks: calls::hooks::HookFacts,
     locks: locks::table::LockTable,
     known: known::table::KnownTables,
     denials: BTreeMap<GrantId, locks::denials::DenialCounts>,

@@ -302,3 +302,12 @@ pub const VALUES_PUT: usize = 1_000;
 pub const SEALED_VALUE_BYTES: usize = 512;
 /// 64-bit words in one holder's filter of supplied values.
 pub const SUPPLIED_WORDS: u16 = 8_192;
+
+/// Facts of one kind that link hook requests. The oldest is evicted first.
+pub const HOOK_FACTS: usize = 65_536;
+/// The same for one user or grant.
+pub const HOOK_FACTS_PER_HOLDER: usize = 1024;
+/// How long a session's first directory is stored: 30 days.
+pub const HOOK_WORKSPACE_US: u64 = 30 * HOOK_CALL_US;
+/// How long after its hook a call can still be reported: one day.
+pub const HOOK_CALL_US: u64 = 86_400_000_000;

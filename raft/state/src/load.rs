@@ -248,6 +248,7 @@ impl State {
                 .map(|days| codec::encode(&(id, days))),
             Row::Written => encoded(self.written.as_ref()),
             Row::Known(row) => self.known.value(row),
+            Row::Hook(key) => encoded(self.hooks.get(key)),
             Row::Lock(id) => encoded(self.lock(*id)),
             Row::TaskCall(grant, handle) => encoded(self.task_calls.get(&(*grant, *handle))),
             Row::TokensSince => encoded(self.oauth.tokens_since.as_ref()),
@@ -331,6 +332,7 @@ impl State {
             .chain(self.sealed_keys.grants.keys().copied().map(Row::GrantDays))
             .chain(written)
             .chain(self.known.rows())
+            .chain(self.hooks.rows())
             .chain(self.locks.all().map(|lock| Row::Lock(lock.terms.id)))
             .chain(self.denials.keys().copied().map(Row::Denials))
             .chain(
@@ -484,6 +486,7 @@ impl State {
 
     fn load_user_row(&mut self, row: &Stored<'_>) -> Result<Row, LoadError> {
         Ok(match row.key.first().copied() {
+            Some(rows::HOOK) => self.hooks.insert(row.decode()?),
             Some(rows::TASK_CALL) => {
                 let task: crate::calls::tasks::TaskCall = row.decode()?;
                 let (grant, handle) = (task.grant, task.handle);

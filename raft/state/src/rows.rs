@@ -83,9 +83,9 @@ use serde::{Deserialize, Serialize, Serializer};
 use self::oauth::OAuthRow;
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
 use crate::command::{
-    CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, JoinTokenId, Label, LimitRow,
-    LockId, Micros, PolicyDigest, RuleRow, ServerId, SetHolder, SignInId, TokenHash, Upstream,
-    UsedProof, UserId, ValueHash, VaultId, WrappedDataKey,
+    CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, HookKey, JoinTokenId, Label,
+    LimitRow, LockId, Micros, PolicyDigest, RuleRow, ServerId, SetHolder, SignInId, TokenHash,
+    Upstream, UsedProof, UserId, ValueHash, VaultId, WrappedDataKey,
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
@@ -581,6 +581,7 @@ pub(crate) enum Row {
     TaskCall(GrantId, Handle),
     TokensSince,
     Known(Box<KnownRow>),
+    Hook(Box<HookKey>),
 }
 
 /// A row about known values. Its encoding is its key: append variants, never reorder.
@@ -660,6 +661,7 @@ pub(crate) const LOCK: u8 = b'7';
 pub(crate) const DENIALS: u8 = b'8';
 pub(crate) const TASK_CALL: u8 = b'9';
 pub(crate) const TOKENS_SINCE: u8 = b'+';
+pub(crate) const HOOK: u8 = b'>';
 
 impl Row {
     /// The row's key in the store's column family for the state.
@@ -730,6 +732,7 @@ impl Row {
             Self::Denials(id) => joined(DENIALS, &id.0),
             Self::TaskCall(grant, handle) => [&[TASK_CALL][..], &grant.0, &handle.0].concat(),
             Self::TokensSince => joined(TOKENS_SINCE, &[]),
+            Self::Hook(key) => joined(HOOK, &crate::codec::encode(key)),
         }
     }
 }

@@ -212,6 +212,7 @@ impl Command {
             | Self::HandlesPut { .. }
             | Self::DayKeyPut { .. }
             | Self::SealedKeysPut { .. }
+            | Self::HookPut(..)
             | Self::ManifestPut { .. }
             | Self::Access { .. }
             | Self::Census

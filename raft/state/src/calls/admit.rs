@@ -20,9 +20,8 @@ use crate::audit::payloads::check_payload;
 use crate::audit::text;
 use crate::cluster::genesis::too_large;
 use crate::command::{
-    CallContext, CallId, Captured, Cause, Decision, Element, GrantId, Intent, IntentParts, List,
-    LockId, Micros, NotCaptured, PlaintextArgument, PolicyDigest, RejectionCounts, Scope, ServerId,
-    Window,
+    CallId, Captured, Cause, Decision, Element, GrantId, Intent, IntentParts, List, LockId, Micros,
+    NotCaptured, PlaintextArgument, PolicyDigest, RejectionCounts, Scope, ServerId, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
@@ -30,7 +29,7 @@ use crate::effects::{
 };
 use crate::planted::{self, Bug};
 use crate::rows::tools::ApprovalRequest;
-use crate::rows::{Grant, OpenCall, Policy, QuotaReservation, Row};
+use crate::rows::{Grant, OpenCall, Policy, QuotaReservation, Row, Server};
 use crate::{State, limits, windows};
 
 /// The `source` of the `deny_auth` record for a grant that became invalid between evaluation and
@@ -499,9 +498,28 @@ impl State {
                 .sender
                 .as_ref()
                 .map(|it| it.recorded(checks.as_deref())),
-            context: recorded_context(parts.context(element.call), task_of.as_deref()),
+            context: self.recorded_context(parts, element.call, server, task_of.as_deref()),
         });
         self.write(entry, Some(&element.call), &record)
+    }
+
+    fn recorded_context<'a>(
+        &'a self,
+        parts: &'a IntentParts,
+        call: CallId,
+        server: &Server,
+        task_of: Option<&'a str>,
+    ) -> audit::record::RecordedContext<'a> {
+        let (context, is_hook) = (parts.context(call), server.upstream.is_hooks());
+        let announced = context
+            .filter(|_| !is_hook)
+            .and_then(|it| self.announced_conversation(&parts.asked.intent.grant, it));
+        audit::record::RecordedContext {
+            conversation: announced.or_else(|| context?.conversation.as_deref()),
+            tool_call_id: context.and_then(|it| it.tool_call.as_deref()),
+            task_of,
+            reported: is_hook.then_some("hook"),
+        }
     }
 
     fn deny_auth(
@@ -715,15 +733,4 @@ fn cause_ruling(
 fn row<T>(table: &[T], row: u32) -> Result<&T, Rejection> {
     let at = usize::try_from(row).map_err(|_| Rejection::Row { row })?;
     table.get(at).ok_or(Rejection::Row { row })
-}
-
-fn recorded_context<'a>(
-    context: Option<&'a CallContext>,
-    task_of: Option<&'a str>,
-) -> audit::record::RecordedContext<'a> {
-    audit::record::RecordedContext {
-        conversation: context.and_then(|it| it.conversation.as_deref()),
-        tool_call_id: context.and_then(|it| it.tool_call.as_deref()),
-        task_of,
-    }
 }

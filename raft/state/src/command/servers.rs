@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::{ENDPOINTS, GARBAGE_COLLECTION, SENDERS, SERVER_OPTIONS, STDIO_SERVERS, ServerId};
+use super::{
+    ENDPOINTS, GARBAGE_COLLECTION, HOOKS, SENDERS, SERVER_OPTIONS, STDIO_SERVERS, ServerId,
+};
 
 /// Creates or updates a server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -72,6 +74,8 @@ pub enum Upstream {
         /// At most one of each kind.
         options: Vec<ServerOption>,
     },
+    /// No upstream. AI clients ask through their hooks, and run the allowed calls themselves.
+    Hooks,
 }
 
 /// An optional setting of an HTTP server. Variants are only appended, each with a cluster version.
@@ -101,7 +105,13 @@ impl Upstream {
                 SENDERS
             }
             Self::Extended { .. } => SERVER_OPTIONS,
+            Self::Hooks => HOOKS,
         }
+    }
+
+    #[must_use]
+    pub const fn is_hooks(&self) -> bool {
+        matches!(self, Self::Hooks)
     }
 
     /// The headers to add to every request, each with the reference to its value.
@@ -112,7 +122,7 @@ impl Upstream {
             | Self::Extended { headers, .. }
             | Self::Http { headers, .. }
             | Self::Passing { headers, .. } => headers,
-            Self::Stdio { .. } => &[],
+            Self::Stdio { .. } | Self::Hooks => &[],
         }
     }
 
@@ -123,7 +133,7 @@ impl Upstream {
             Self::Endpoint { transport, .. }
             | Self::Extended { transport, .. }
             | Self::Passing { transport, .. } => *transport,
-            Self::Http { .. } | Self::Stdio { .. } => Transport::Streamable,
+            Self::Http { .. } | Self::Stdio { .. } | Self::Hooks => Transport::Streamable,
         }
     }
 
@@ -134,7 +144,7 @@ impl Upstream {
             Self::Endpoint { networks, .. }
             | Self::Extended { networks, .. }
             | Self::Passing { networks, .. } => networks,
-            Self::Http { .. } | Self::Stdio { .. } => &[],
+            Self::Http { .. } | Self::Stdio { .. } | Self::Hooks => &[],
         }
     }
 
@@ -171,7 +181,7 @@ impl Upstream {
         })
     }
 
-    /// `None` for a stdio server.
+    /// `None` for a stdio server or a hooks server.
     #[must_use]
     pub fn url(&self) -> Option<&str> {
         match self {
@@ -179,7 +189,7 @@ impl Upstream {
             | Self::Extended { url, .. }
             | Self::Http { url, .. }
             | Self::Passing { url, .. } => Some(url),
-            Self::Stdio { .. } => None,
+            Self::Stdio { .. } | Self::Hooks => None,
         }
     }
 
@@ -188,7 +198,7 @@ impl Upstream {
     pub fn passed(&self) -> &[String] {
         match self {
             Self::Extended { passed, .. } | Self::Passing { passed, .. } => passed,
-            Self::Endpoint { .. } | Self::Http { .. } | Self::Stdio { .. } => &[],
+            Self::Endpoint { .. } | Self::Http { .. } | Self::Stdio { .. } | Self::Hooks => &[],
         }
     }
 }

@@ -118,6 +118,7 @@ const fn kind(row: &Row) -> RowKind {
         Row::Denials(_) => RowKind::Denials,
         Row::Credential(_) | Row::Vault => RowKind::Credential,
         Row::Handle(..)
+        | Row::Hook(_)
         | Row::Open(_)
         | Row::Round(..)
         | Row::Settled(_)

@@ -8,8 +8,8 @@ use super::tools::ToolRow as Tools;
 use super::{CounterKey, KnownRow, Row, SenderRow};
 use crate::Account;
 use crate::command::{
-    CallId, CredentialId, GrantId, Handle, JoinTokenId, LockId, Micros, PolicyDigest, ServerId,
-    SetHolder, SignInId, UsedProof, UserId, Window,
+    CallId, CredentialId, GrantId, Handle, HookFactKind, HookKey, JoinTokenId, LockId, Micros,
+    PolicyDigest, ServerId, SetHolder, SignInId, UsedProof, UserId, Window,
 };
 use crate::known::table::FIRST_VALUE;
 
@@ -55,8 +55,13 @@ fn rows_keep_the_order_in_which_writes_are_hashed() {
         KnownRow::Key(SetHolder::Shared).into(), KnownRow::Key(SetHolder::User(UserId(0))).into(),
         KnownRow::Key(SetHolder::Grant(grant)).into(), KnownRow::Value(FIRST_VALUE).into(),
         KnownRow::Supplied(SetHolder::Shared, 0).into(),
+        hook(HookFactKind::Workspace), hook(HookFactKind::Call), hook(HookFactKind::Conversation),
     ];
     for (row, next) in rows.iter().zip(rows.iter().skip(1)) {
         assert!(row < next, "{row:?} must come before {next:?}");
     }
+}
+
+fn hook(kind: HookFactKind) -> Row {
+    Row::Hook(HookKey::new(kind, SetHolder::Shared, b"").into())
 }

@@ -170,6 +170,10 @@ impl State {
         };
         let upstream = &server.upstream;
         let mut fields = describe::single("name", server.name.clone());
+        if upstream.is_hooks() {
+            fields.push(("transport", "hooks".into()));
+            return fields;
+        }
         if let Upstream::Stdio {
             command,
             environment,
@@ -252,6 +256,7 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
         too_large("network", network.len(), limits::NAME_BYTES)?;
     }
     match &put.upstream {
+        Upstream::Hooks => {}
         Upstream::Http { url, headers }
         | Upstream::Endpoint { url, headers, .. }
         | Upstream::Extended { url, headers, .. }

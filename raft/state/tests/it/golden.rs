@@ -436,6 +436,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::locks::commands())
         .chain(crate::tasks::commands())
         .chain(crate::known::commands())
+        .chain(crate::hooks::commands())
 }
 
 #[test]
@@ -498,6 +499,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::User(_)
             | Command::Lock(_)
             | Command::Known(_)
+            | Command::HookPut(..)
             | Command::SealedKeysPut { .. }
             | Command::KeyChange { .. } => {}
         }
@@ -654,6 +656,7 @@ fn every_row_is_read_as_it_was_written() {
         .chain(crate::locks::rows())
         .chain(crate::tasks::rows())
         .chain(crate::known::rows())
+        .chain(crate::hooks::rows())
         .chain(crate::change_sets::annotation_rows())
     {
         let length = u8::try_from(key.len()).unwrap();

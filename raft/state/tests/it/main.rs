@@ -30,6 +30,8 @@ mod golden;
 #[cfg(test)]
 mod handles;
 #[cfg(test)]
+mod hooks;
+#[cfg(test)]
 mod joins;
 #[cfg(test)]
 mod known;

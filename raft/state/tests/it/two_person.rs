@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::de::DeserializeOwned;
 
 use tollbook_state::command::{
-    Account, AdminCommand, Command, ConsoleCommand, ExportCommand, KNOWN_VALUES, KnownCommand,
+    Account, AdminCommand, Command, ConsoleCommand, ExportCommand, HOOKS, KnownCommand,
     LockCommand, OAuthCommand, PartCommand, ProposedChange, STALE_CHANGES, SenderCommand,
     ShadowCommand, StaffRole, ToolCommand, TwoPersonMode, UserCommand, VaultCommand,
 };
@@ -29,7 +29,7 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Tools.Seen Tools.Decide Tools.Reject Console.Decide Console.TicketUse Console.Propose
     Admin.SsoRole Admin.Approve Export.Delivered Export.PruneExpired Parts.SsoServers
     Sender.Redeem Sender.UseProof SealedKeysPut User.Import User.ImportDone Known.KeyPut
-    Known.Learn Known.Decide";
+    Known.Learn Known.Decide HookPut";
 const BREAK_GLASS: &str = "Console.Force Lock.BreakGlass";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.SsoUserRestore
@@ -47,7 +47,7 @@ const GROUPS: [&str; 12] = [
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
 pub(crate) fn strict() -> World {
-    let mut world = World::of_version(KNOWN_VALUES);
+    let mut world = World::of_version(HOOKS);
     world.run(vec![
         assign(role("root", StaffRole::Administrator, &[])),
         assign(role("bob", StaffRole::Approver, &[])),

@@ -1,0 +1,161 @@
+//! Stores what links the hook requests of an AI client, because each may reach another node.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::entry::Entry;
+use crate::command::{
+    CallContext, CallId, GrantId, HookFact, HookFactKind, HookKey, Micros, SetHolder,
+};
+use crate::rows::Row;
+use crate::times::micros;
+use crate::{State, limits};
+
+/// A fact, and when it was stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredHookFact {
+    key: HookKey,
+    fact: HookFact,
+    #[serde(with = "micros")]
+    since: Micros,
+}
+
+type OldestFirst = BTreeSet<(Micros, HookKey)>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct HookFacts {
+    facts: BTreeMap<HookKey, StoredHookFact>,
+    /// For each kind, all its facts (`None`), and those of each holder. No queue is empty.
+    queues: BTreeMap<(Option<SetHolder>, HookFactKind), OldestFirst>,
+}
+
+impl HookFacts {
+    pub(crate) fn get(&self, key: &HookKey) -> Option<&StoredHookFact> {
+        self.facts.get(key)
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
+        self.facts.keys().map(|key| Row::Hook((*key).into()))
+    }
+
+    pub(crate) fn insert(&mut self, stored: StoredHookFact) -> Row {
+        let key = stored.key;
+        for holder in [None, Some(key.holder)] {
+            let queue = self.queues.entry((holder, key.kind)).or_default();
+            queue.insert((stored.since, key));
+        }
+        self.facts.insert(key, stored);
+        Row::Hook(key.into())
+    }
+
+    fn remove(&mut self, entry: &mut Entry, key: HookKey) {
+        let Some(stored) = self.facts.remove(&key) else {
+            return;
+        };
+        for holder in [None, Some(key.holder)] {
+            let queue = self.queues.entry((holder, key.kind)).or_default();
+            queue.remove(&(stored.since, key));
+            if queue.is_empty() {
+                self.queues.remove(&(holder, key.kind));
+            }
+        }
+        entry.touch(Row::Hook(key.into()));
+    }
+
+    /// Stores or removes a fact. A holder at its limit loses its own oldest fact, so that one
+    /// client cannot displace the facts of the others.
+    pub(crate) fn put(
+        &mut self,
+        entry: &mut Entry,
+        key: HookKey,
+        fact: Option<HookFact>,
+    ) -> CommandStepResult {
+        match &fact {
+            Some(HookFact::Workspace { .. }) if self.facts.contains_key(&key) => return Ok(DONE),
+            Some(HookFact::Conversation(id)) => {
+                within("conversation", id.len(), limits::NAME_BYTES)?;
+            }
+            Some(HookFact::Workspace { .. } | HookFact::Call(..)) | None => {}
+        }
+        self.remove(entry, key);
+        let Some(fact) = fact else { return Ok(DONE) };
+        for (holder, most) in [
+            (Some(key.holder), limits::HOOK_FACTS_PER_HOLDER),
+            (None, limits::HOOK_FACTS),
+        ] {
+            let full = self
+                .queues
+                .get(&(holder, key.kind))
+                .filter(|queue| queue.len() >= most);
+            if let Some(&(_, oldest)) = full.and_then(BTreeSet::first) {
+                self.remove(entry, oldest);
+            }
+        }
+        let since = entry.t;
+        entry.touch(self.insert(StoredHookFact { key, fact, since }));
+        Ok(DONE)
+    }
+
+    /// Removes one expired fact, if there is any.
+    pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
+        let of_kinds = self
+            .queues
+            .iter()
+            .take_while(|((holder, _), _)| holder.is_none());
+        let expired = of_kinds
+            .filter_map(|(_, queue)| queue.first())
+            .find(|(since, key)| {
+                let lifetime = match key.kind {
+                    HookFactKind::Workspace => limits::HOOK_WORKSPACE_US,
+                    HookFactKind::Call | HookFactKind::Conversation => limits::HOOK_CALL_US,
+                };
+                entry.t.0.saturating_sub(since.0) >= lifetime
+            });
+        if let Some(&(_, key)) = expired {
+            self.remove(entry, key);
+        }
+    }
+}
+
+impl State {
+    /// A fact from an earlier hook request.
+    #[must_use]
+    pub fn hook_fact(&self, key: &HookKey) -> Option<&HookFact> {
+        self.hooks.get(key).map(|stored| &stored.fact)
+    }
+
+    /// The call under this key and when it was allowed, if it can still get a late outcome.
+    #[must_use]
+    pub fn unreported_call(&self, key: &HookKey) -> Option<(CallId, Micros)> {
+        let stored = self.hooks.get(key)?;
+        let HookFact::Call(call, _) = stored.fact else {
+            return None;
+        };
+        self.settled
+            .contains_key(&call)
+            .then_some((call, stored.since))
+    }
+
+    /// The conversation that a hook of the same user has announced for this MCP call.
+    pub(super) fn announced_conversation(
+        &self,
+        grant: &GrantId,
+        context: &CallContext,
+    ) -> Option<&str> {
+        let id = context
+            .tool_call
+            .as_ref()
+            .filter(|_| !self.hooks.facts.is_empty())?;
+        let key = HookKey::new(
+            HookFactKind::Conversation,
+            self.holder_of(grant)?,
+            id.as_bytes(),
+        );
+        match self.hook_fact(&key)? {
+            HookFact::Conversation(conversation) => Some(conversation),
+            HookFact::Workspace { .. } | HookFact::Call(..) => None,
+        }
+    }
+}

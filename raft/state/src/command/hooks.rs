@@ -1,0 +1,46 @@
+//! The command that carries facts from one hook request of an AI client to a later request.
+
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::{CallId, Handle, SetHolder};
+
+/// The kinds of [`HookFact`]. Each has its own limits. Append variants, never reorder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum HookFactKind {
+    Workspace,
+    Call,
+    Conversation,
+}
+
+/// Identifies a fact among those of one user or grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HookKey {
+    pub(crate) kind: HookFactKind,
+    pub(crate) holder: SetHolder,
+    name: [u8; 32],
+}
+
+impl HookKey {
+    /// The client chooses `name`, so only its hash is stored.
+    #[must_use]
+    pub fn new(kind: HookFactKind, holder: SetHolder, name: &[u8]) -> Self {
+        let name = Sha256::digest(name).into();
+        Self { kind, holder, name }
+    }
+}
+
+/// Append variants, never reorder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HookFact {
+    /// A session's first directory, which a later one never replaces. The path itself is an
+    /// argument value, so only its length and hash are stored.
+    Workspace { bytes: u32, hash: Handle },
+    /// An allowed call whose end the client has not reported yet, with a keyed hash of its
+    /// arguments.
+    Call(CallId, [u8; 32]),
+    /// The conversation of an MCP call that the client is about to make.
+    Conversation(String),
+}
