@@ -13,7 +13,7 @@ use uuid::Uuid;
 use tollbook_base::clock::Moment;
 use tollbook_mcp::methods::LISTEN;
 use tollbook_mcp::{Era, Message, MessageHead, ToolCall, Wire, is_traceparent};
-use tollbook_state::command::{CallContext, CallId, Decision, Element, Handle};
+use tollbook_state::command::{CallContext, CallId, Decision, Element, Handle, HookKey};
 
 use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, RequesterInfo};
@@ -58,6 +58,8 @@ pub(crate) struct Call {
     pub(crate) unsendable: Option<Box<Refusal>>,
     /// Set if its client has asked for a receipt.
     pub(crate) receipt: Option<Arc<ReceiptDraft>>,
+    /// Set if the client runs the call itself.
+    pub(crate) hook: Option<Box<HookCallIdentity>>,
     /// The index of its intent record.
     record: OnceLock<u64>,
 }
@@ -72,6 +74,14 @@ pub(crate) struct Sender {
     pub(crate) from: Option<IpAddr>,
     /// When the request headers were read.
     pub(crate) received: Moment,
+}
+
+/// Recognises the other hook requests about the same call.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HookCallIdentity {
+    pub(crate) key: HookKey,
+    /// A keyed hash of the arguments.
+    pub(crate) arguments: [u8; 32],
 }
 
 /// The content of a call.
@@ -100,6 +110,7 @@ impl Call {
             keeps_status: false,
             unsendable: None,
             receipt: None,
+            hook: None,
             record: OnceLock::new(),
         }
     }

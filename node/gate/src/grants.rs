@@ -41,6 +41,8 @@ pub(crate) struct Grant {
 struct Presented {
     token: PresentedToken,
     sender: RequestSender,
+    /// An agent can read its hook token, so hooks and MCP endpoints never accept the same token.
+    is_hook: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,9 +55,11 @@ enum PresentedToken {
 }
 
 impl Grant {
-    /// None if its server does not exist.
+    /// None if its server does not exist, or is not of the kind that the request is for.
     fn of(state: &State, grant: &StoredGrant, presented: &Presented) -> Option<Self> {
-        let server = state.server(&grant.server)?;
+        let server = state
+            .server(&grant.server)
+            .filter(|server| server.upstream.is_hooks() == presented.is_hook)?;
         Some(Self {
             id: grant.id,
             server: grant.server,
@@ -133,6 +137,9 @@ pub(crate) const OWN: GrantId = GrantId([0; 12]);
 /// call.
 pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
     let (server, is_connected) = (state.server(&id)?, state.connector(&id).is_some());
+    if server.upstream.is_hooks() {
+        return None;
+    }
     // A server's OAuth tokens are looked up through a grant.
     let any = || {
         state
@@ -150,6 +157,7 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
         presented: Presented {
             token: PresentedToken::Token(NO_TOKEN),
             sender: RequestSender::default(),
+            is_hook: false,
         },
     })
 }
@@ -174,11 +182,23 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
         Err(Unauthenticated::Malformed)
     };
     let (id, token) = found.map_err(Refusal::Unauthenticated)?;
-    let presented = &Presented { token, sender };
+    let is_hook = inbound.hook.is_some();
+    let presented = &Presented {
+        token,
+        sender,
+        is_hook,
+    };
     let grant = live(replica, id, presented, |state, grant| {
         match inbound.server {
-            None => inbound.aggregate.map(|_| Grant::whole(grant, presented)),
             Some(server) if server == grant.server => Grant::of(state, grant, presented),
+            _ if is_hook => Grant::of(state, grant, presented),
+            _ if state
+                .server(&grant.server)
+                .is_some_and(|it| it.upstream.is_hooks()) =>
+            {
+                None
+            }
+            None => inbound.aggregate.map(|_| Grant::whole(grant, presented)),
             Some(server) => {
                 let (_, part) = state
                     .parts_of(grant)
@@ -190,6 +210,8 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
     // In OAuth, a token for another resource is invalid. A 401 makes the client get the right one.
     grant.ok_or(if inbound.sso_listener {
         Refusal::Unauthenticated(Unauthenticated::Unknown)
+    } else if is_hook {
+        Refusal::HookTokenNeeded
     } else {
         Refusal::ServerUnknown
     })

@@ -18,6 +18,7 @@ use uuid::Uuid;
 mod body;
 
 use tollbook_base::clock::Moment;
+use tollbook_hooks::HookClient;
 use tollbook_mcp::versions::names_modern_era;
 use tollbook_mcp::{Era, HeaderFault};
 use tollbook_state::command::{ServerId, UsedProof};
@@ -52,6 +53,8 @@ pub(crate) enum RequestPath {
     Aggregate(AggregatePath),
     /// Any other `/mcp/…`, which may have a server's name.
     Named,
+    /// `/hooks/<client>`.
+    Hook(HookClient),
     /// `/.well-known/oauth-*`.
     OAuth,
     /// `/readyz`, for load balancers.
@@ -98,6 +101,8 @@ pub(crate) struct Inbound {
     pub(crate) server: Option<ServerId>,
     /// Set if the path names all servers of the grant.
     pub(crate) aggregate: Option<AggregatePath>,
+    /// Set if the path is that of this client's hooks.
+    pub(crate) hook: Option<HookClient>,
     pub(crate) headers: HeaderMap,
     /// The connection's source address. `None` if a peer checked the host and forwarded the
     /// request.
@@ -164,7 +169,7 @@ impl RequestPath {
                 return Self::Aggregate(AggregatePath::Search);
             }
             Some(name) => name,
-            None => return Self::Unknown,
+            None => return hook_client(path).map_or(Self::Unknown, Self::Hook),
         };
         // Accept only the hyphenated lowercase form, so that each server ID has one path.
         let mut text = Uuid::encode_buffer();
@@ -175,6 +180,11 @@ impl RequestPath {
             Ok(_) | Err(_) => Self::Named,
         }
     }
+}
+
+fn hook_client(path: &str) -> Option<HookClient> {
+    let rest = path.strip_prefix("/hooks/")?;
+    HookClient::from_name(rest.strip_suffix('/').unwrap_or(rest))
 }
 
 /// The part of the path after `/mcp/`, without a trailing slash.
@@ -241,6 +251,7 @@ impl Inbound {
                 method: head.method,
                 server,
                 aggregate,
+                hook: hook_client(head.uri.path()),
                 headers: head.headers,
                 source,
                 received,
@@ -347,6 +358,8 @@ fn check(
     let server = match RequestPath::parse(head.uri.path()) {
         RequestPath::Server(server) => (Some(server), None),
         RequestPath::Aggregate(path) => (None, Some(path)),
+        RequestPath::Hook(_) if head.method == Method::POST => (None, None),
+        RequestPath::Hook(_) => return Err(Refusal::MethodNotAllowed { allow: "POST" }),
         RequestPath::Named => (last_segment(head.uri.path()).and_then(server_named), None),
         RequestPath::OAuth | RequestPath::Ready | RequestPath::Keys | RequestPath::Unknown => {
             return Err(Refusal::PathUnknown);

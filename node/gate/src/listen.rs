@@ -34,6 +34,7 @@ use self::shutdown::ShutdownSocket;
 use self::socket::{ConnectionFacts, WatchedStream};
 pub use self::sso::{ALL_SERVERS, ProofCheck, Routes, SsoEndpoint};
 pub use self::worker::ConnectionThread;
+use crate::answer::hook;
 use crate::answer::refusal::{self, Refusal, RequesterInfo, Unauthenticated};
 use crate::answer::reply::{AnswerBody, Reply, ResponseSender};
 use crate::gateway::Gateway;
@@ -347,6 +348,9 @@ async fn answer(
             }
         }
     };
+    if let RequestPath::Hook(client) = path {
+        response = Box::pin(hook::for_client(client, response)).await;
+    }
     refusal::common_headers(response.headers_mut());
     cors::show(response.headers_mut(), page);
     response

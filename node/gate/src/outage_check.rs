@@ -81,6 +81,7 @@ fn check_server(gateway: &Gateway, server: &Server, grant: GrantId) -> Option<Se
     };
     let route = match gateway.servers.route(holder, &server.upstream) {
         Ok(route) => route,
+        Err(_) if server.upstream.is_hooks() => return None,
         Err(error) => return Some(ServerOutage::new("definition", with_causes(&error))),
     };
     if let Err(error) = gateway.servers.check_shared(&route, &grant) {

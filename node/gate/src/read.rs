@@ -42,7 +42,7 @@ pub(crate) enum Received {
     Call(Box<Call>),
 }
 
-/// The client that receives a server-initiated notification.
+/// The client for which the gateway builds a call: from a server's notification, or from a hook.
 #[derive(Debug)]
 pub(crate) struct Listener<'a> {
     /// The ID of the request whose stream carries the notification.
@@ -159,13 +159,28 @@ async fn check_asked(gateway: &Gateway, grant: &Grant, call: &Call) -> Result<()
 /// Builds the `tasks/get` call that a task notification replaces, so that it can be evaluated and
 /// recorded as if the client had sent it.
 pub(crate) fn for_task(gateway: &Gateway, to: &Listener<'_>, task: &str) -> Option<Call> {
+    let params = serde_json::json!({"taskId": task});
+    on_behalf(gateway, to, TASKS_GET, &params.to_string()).ok()
+}
+
+/// Builds a request that a client has not sent in this form, and reads it as strictly as any other.
+pub(crate) fn on_behalf(
+    gateway: &Gateway,
+    to: &Listener<'_>,
+    method: &str,
+    params: &str,
+) -> Result<Call, Refusal> {
     let id = to.id.map_or("0", Id::token);
-    let task = serde_json::Value::from(task);
-    let body = format!(
-        r#"{{"jsonrpc":"2.0","id":{id},"method":"{TASKS_GET}","params":{{"taskId":{task}}}}}"#
-    );
+    let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"method":"{method}","params":{params}}}"#);
+    let limit = gateway.limits.body_bytes;
+    if body.len() > limit {
+        return Err(Refusal::BodyTooLarge { limit });
+    }
     let read = |reader: &mut Reader| reader.read(body.into_bytes());
-    let message = gateway.readers.with_reader(read).ok()?;
+    let message = gateway
+        .readers
+        .with_reader(read)
+        .map_err(|refused| Refusal::Malformed(refused.malformed))?;
     let client = to.client.map(|client| (USER_AGENT, client.clone()));
     let wire = Wire {
         era: to.era,
@@ -178,7 +193,7 @@ pub(crate) fn for_task(gateway: &Gateway, to: &Listener<'_>, task: &str) -> Opti
         received: gateway.clock.moment(),
     };
     let content = CallContent::Message(Box::new(message));
-    Some(Call::new(content, CallKind::Evaluated, wire, sender))
+    Ok(Call::new(content, CallKind::Evaluated, wire, sender))
 }
 
 /// The metadata of a request, without its body.

@@ -5,6 +5,7 @@
 mod batch;
 mod enter;
 mod hold;
+mod hook;
 mod list;
 
 use std::sync::Arc;
@@ -35,6 +36,16 @@ pub(crate) async fn handle(
             return enter::reject_unauthenticated(gateway, &inbound, &refusal, answer).await;
         }
     };
+    if let Some(client) = inbound.hook {
+        let reply = Box::pin(hook::respond(
+            gateway,
+            (&grant, client),
+            &mut inbound,
+            &mut answer,
+        ))
+        .await;
+        return answer.finish(reply).await;
+    }
     if let Some(other) = session_routing::whose(gateway, &grant, &inbound).await {
         return Box::pin(session_routing::pass_on(gateway, other, inbound, answer)).await;
     }
@@ -81,7 +92,7 @@ async fn admit(
     for _ in 0..gateway.limits.decisions {
         let grant = grants::refresh(&gateway.replica, grant)?;
         let mut decided = gateway.policies.decide(&grant, calls).await?;
-        if decided.allows_all() {
+        if decided.allows_all() && !grant.upstream.is_hooks() {
             // Waiting for a token to be renewed does not count against the deadline.
             admit_by = admit_by.after(forward::credentials_for(gateway, &grant, calls).await?);
         }
@@ -114,6 +125,12 @@ async fn run(
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
     let ledger = &gateway.ledger;
+    if let Some(hook) = &call.hook {
+        let after_us = gateway.clock.moment().micros_since(call.received());
+        gateway.metrics.admitted(grant.server, after_us);
+        Box::pin(ledger.leave_to_client(grant, admitted, **hook)).await?;
+        return Ok(crate::answer::hook::pass());
+    }
     if call.kind() == CallKind::Listen {
         let opened = forward::open(gateway, grant, admitted.send_by(), call, answer);
         let mut opened = Box::pin(opened).await;

@@ -41,7 +41,7 @@ impl OpenTrace {
             client: call.from(),
             start: Micros(0),
             duration_us: 0,
-            decision: None,
+            decision: call.hook.as_ref().and(Some("allow")),
             rejection: None,
             upstream: None,
         };
@@ -69,7 +69,8 @@ impl OpenTrace {
         let denied = refusal
             .filter(|refusal| refusal.is_denial())
             .and(Some("deny"));
-        call.decision = upstream.and(Some("allow")).or(denied);
+        let of_hook = call.decision.filter(|_| refusal.is_none());
+        call.decision = upstream.and(Some("allow")).or(denied).or(of_hook);
         (call.upstream, call.rejection) = (upstream, refusal.map(Refusal::label));
         if let Some(queue) = gateway.traces() {
             queue.push(call);

@@ -27,6 +27,8 @@ const TOLD_IN_THE_MESSAGE: [u16; 5] = [400, 413, 429, 502, 503];
 /// proxy in between, who cannot otherwise tell that the gateway rejected the request.
 const HOST_UNKNOWN: &str =
     "This host name is not allowed. The gateway's operator can add it to `http.allowed_hosts`.";
+const HOOK_TOKEN_NEEDED: &str =
+    "This token is for MCP servers. Ask an administrator for a grant of a hooks server.";
 const METHOD_NOT_ALLOWED: &str = "This endpoint expects MCP messages to be sent with POST.";
 const ORIGIN_FORBIDDEN: &str =
     "This origin is not allowed. The gateway's operator can add it to `http.allowed_origins`.";
@@ -71,6 +73,10 @@ pub(crate) enum Refusal {
     HeaderFault(HeaderFault),
     /// A header that identifies the caller or the host appears twice.
     HeaderRepeated { name: &'static str },
+    /// The message of a client's hook cannot be parsed, for this reason.
+    HookMalformed(String),
+    /// A hook has presented a token that is not a hook token.
+    HookTokenNeeded,
     /// `Host` is not an allowed host.
     HostUnknown,
     /// The policy hides this tool.
@@ -289,6 +295,8 @@ impl Refusal {
                 Some(id) => reply::unknown_tool(id, tool).into(),
                 None => plain(StatusCode::NOT_FOUND),
             },
+            Self::HookMalformed(why) => invalid(400, why),
+            Self::HookTokenNeeded => Reply::text(StatusCode::FORBIDDEN, HOOK_TOKEN_NEEDED),
             Self::HostUnknown => Reply::text(StatusCode::FORBIDDEN, HOST_UNKNOWN),
             Self::LengthTwofold => {
                 let reply: Reply = invalid(
@@ -428,6 +436,8 @@ impl Refusal {
             Self::HeaderFault(fault) => fault.label(),
             Self::HeaderRepeated { .. } => "header_repeated",
             Self::Hidden { .. } => "hidden",
+            Self::HookMalformed(_) => "hook_malformed",
+            Self::HookTokenNeeded => "hook_token_needed",
             Self::HostUnknown => "host_unknown",
             Self::LengthTwofold => "length_twofold",
             Self::ListUnreadable => "list_unreadable",
@@ -479,6 +489,7 @@ impl Refusal {
                 | Self::BodyTooLarge { .. }
                 | Self::HeaderFault(_)
                 | Self::HeaderRepeated { .. }
+                | Self::HookMalformed(_)
                 | Self::Malformed(_)
                 | Self::NotHanded
                 | Self::ResponseUnasked

@@ -93,9 +93,9 @@ impl BatchDecision {
         std::mem::take(&mut self.kept)
     }
 
-    /// For each call, what only its agent is told. Empty if all are allowed.
+    /// For each call, what only its agent is told. Empty if there is nothing of that kind.
     pub(crate) fn take_unrecorded_messages(&mut self) -> Vec<UnrecordedTexts> {
-        if self.allows_all() {
+        if self.rulings.iter().all(|it| it.unrecorded.is_none()) {
             return Vec::new();
         }
         let rulings = self.rulings.iter_mut();

@@ -65,7 +65,10 @@ impl SsoEndpoint {
         let uri = request.uri().clone();
         let name = match RequestPath::parse(uri.path()) {
             RequestPath::Ready => return super::ready(gateway, request.method()).into(),
-            RequestPath::OAuth | RequestPath::Keys | RequestPath::Unknown => {
+            RequestPath::Hook(_)
+            | RequestPath::OAuth
+            | RequestPath::Keys
+            | RequestPath::Unknown => {
                 return self.sign_in(gateway, request).await.into();
             }
             RequestPath::Aggregate(_) => ALL_SERVERS,

@@ -5,6 +5,7 @@
 //! `record_outcome` returns `Ok` only once the outcome is.
 
 mod denials;
+mod hooks;
 mod intents;
 mod outcomes;
 
@@ -117,11 +118,11 @@ pub(crate) struct CallOutcome {
 }
 
 impl CallOutcome {
-    /// The outcome of an admitted call that the gateway does not try to send.
-    pub(crate) fn unsent(cause: &'static str) -> Self {
+    /// The outcome of an admitted call that the gateway does not send itself.
+    pub(crate) fn new(status: Status, cause: &'static str) -> Self {
         Self {
-            status: Status::NotSent,
-            never_reached: true,
+            status,
+            never_reached: status == Status::NotSent,
             cause: Some(cause.into()),
             bytes: 0,
             duration_us: 0,

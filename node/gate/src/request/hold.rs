@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 
-use tollbook_state::command::{CallId, Micros};
+use tollbook_state::command::{CallId, Micros, Status};
 use tollbook_state::{ApprovalStatus, DenialHint, DeniedBy, State};
 use tollbook_upstream::headers::AcceptedFormats;
 
@@ -92,8 +92,13 @@ pub(super) async fn carry_out(
         gateway.note_refusal(grant, &denied.refusal());
         return Ok(reply);
     }
-    notices.begin(answer);
-    let waited = held.wait(&call, denied.wait, &mut notices, answer).await;
+    let time = if call.hook.is_some() {
+        denied.wait.min(tollbook_hooks::MAX_WAIT)
+    } else {
+        notices.begin(answer);
+        denied.wait
+    };
+    let waited = held.wait(&call, time, &mut notices, answer).await;
     notices.end(answer, matches!(waited, Ok(()) | Err(WaitEnd::Rejected(_))));
     if let Err(end) = waited {
         return Err(held.refusal(&call, *denied, end));
@@ -112,9 +117,11 @@ impl<'a> HeldCall<'a> {
         denied: &DeniedCall,
         answer: &ResponseSender,
     ) -> Option<Self> {
-        // Only a stream keeps the connection alive, and shows a disconnect through proxies.
+        // Only a stream keeps the connection alive, and shows a disconnect through proxies. A hook
+        // needs none: its wait is short, and nothing runs once its client has left.
         if call.unsendable.is_some()
-            || AcceptedFormats::taken(call.headers()) == AcceptedFormats::Json
+            || (call.hook.is_none()
+                && AcceptedFormats::taken(call.headers()) == AcceptedFormats::Json)
         {
             return None;
         }
@@ -224,7 +231,7 @@ impl<'a> HeldCall<'a> {
             return Ok((grant, enter::only(all)?));
         };
         if let Ok((grant, all)) = admitted {
-            let mut outcome = CallOutcome::unsent("wait_ended");
+            let mut outcome = CallOutcome::new(Status::NotSent, "wait_ended");
             let recorded = gateway
                 .ledger
                 .record_outcome(&grant, enter::only(all)?, &mut outcome);

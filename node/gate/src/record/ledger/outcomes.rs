@@ -62,7 +62,7 @@ impl Ledger {
     }
 
     /// Returns the index of the record.
-    async fn record_ending(
+    pub(super) async fn record_ending(
         &self,
         grant: &Grant,
         call: CallId,
@@ -177,7 +177,7 @@ impl Ledger {
         self.put(&put).await
     }
 
-    async fn put(&self, command: &Command) -> Result<(), Refusal> {
+    pub(super) async fn put(&self, command: &Command) -> Result<(), Refusal> {
         let commit = self.replica.commit(command);
         match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Put { .. })) => Ok(()),

@@ -1,0 +1,164 @@
+//! The pipeline for the hooks of AI clients. The hook before a built-in tool becomes an ordinary
+//! `tools/call`, which the client runs itself. The hook after it reports the call's late outcome.
+
+use std::sync::Arc;
+
+use http::HeaderName;
+use serde_json::json;
+
+use tollbook_audit::commitment::commit;
+use tollbook_hooks::{HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER};
+use tollbook_state::command::{HookFact, HookFactKind, HookKey, SetHolder, Status};
+
+use super::enter;
+use crate::answer::hook::pass;
+use crate::answer::refusal::{Refusal, RequesterInfo};
+use crate::answer::reply::{Reply, ResponseSender};
+use crate::call::{Call, HookCallIdentity};
+use crate::gateway::Gateway;
+use crate::grants::Grant;
+use crate::inbound::Inbound;
+use crate::read::{self, Listener};
+
+/// One parsed request of a client's hook.
+struct HookRequest<'a> {
+    gateway: &'a Arc<Gateway>,
+    grant: &'a Grant,
+    inbound: &'a Inbound,
+    client: HookClient,
+    event: HookEvent,
+}
+
+pub(super) async fn respond(
+    gateway: &Arc<Gateway>,
+    (grant, client): (&Grant, HookClient),
+    inbound: &mut Inbound,
+    answer: &mut ResponseSender,
+) -> Reply {
+    let handled = async {
+        // The body may contain a result. Arguments get their own limit when the call is read.
+        let limit = gateway.limits.body_bytes.max(gateway.limits.reply_bytes);
+        let body = inbound.take_body(limit, gateway.deadlines().body).await?;
+        let event = HookEvent::parse(client, &body)
+            .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
+        drop(body);
+        let request = HookRequest {
+            gateway,
+            grant,
+            inbound,
+            client,
+            event,
+        };
+        match (request.handle(answer).await, request.event.phase) {
+            // The call has run, so a failure to record its end must not look like a denial.
+            (Err(refusal), HookPhase::After(_)) => {
+                gateway.note_refusal(grant, &refusal);
+                Ok(pass())
+            }
+            (result, _) => result,
+        }
+    };
+    handled.await.unwrap_or_else(|refusal| {
+        gateway.note_refusal(grant, &refusal);
+        refusal.reply(&RequesterInfo::UNREAD)
+    })
+}
+
+impl HookRequest<'_> {
+    async fn handle(&self, answer: &mut ResponseSender) -> Result<Reply, Refusal> {
+        let Self {
+            gateway,
+            grant,
+            event,
+            ..
+        } = self;
+        gateway.health.check_writable()?;
+        let managed = self
+            .inbound
+            .header(&HeaderName::from_static(MANAGED_SERVER_HEADER));
+        let is_skipped = managed.is_some_and(|server| event.is_managed_mcp(server));
+        let key = HookKey::new(
+            HookFactKind::Call,
+            SetHolder::Grant(grant.id),
+            &event.pairing_key(),
+        );
+        match event.phase {
+            HookPhase::Before if is_skipped => self.announce_conversation().await?,
+            HookPhase::After(_) if is_skipped => {}
+            HookPhase::Before => {
+                gateway.ledger.check_budget(grant.id)?;
+                let workspace = match event.session.as_deref().zip(event.cwd.as_deref()) {
+                    Some((session, cwd)) => gateway.ledger.workspace(grant, session, cwd).await?,
+                    None => None,
+                };
+                let text = event.arguments(workspace);
+                let mut call = self.call(&text)?;
+                let arguments = commit(&gateway.sessions.key.for_call_digests(), text.as_bytes());
+                let identity = HookCallIdentity { key, arguments };
+                if self.may_be_repeat()
+                    && gateway.ledger.was_just_allowed(&identity)
+                    && !grant.has_locked_call(&gateway.replica, &[&call])
+                {
+                    return Ok(pass());
+                }
+                call.hook = Some(Box::new(identity));
+                return Ok(enter::respond(gateway, grant, call, answer).await);
+            }
+            HookPhase::After(status) => {
+                let status = match status {
+                    HookStatus::Ok => Status::Ok,
+                    HookStatus::Failed => Status::ToolError,
+                    HookStatus::Cancelled => Status::Cancelled,
+                };
+                let policy = gateway.policies.active_policy(grant).await?;
+                let rules = (policy.as_ref().map(|(_, policy)| &**policy), event.tool());
+                gateway
+                    .ledger
+                    .record_reported(grant, key, rules, (status, event.result()))
+                    .await?;
+            }
+        }
+        Ok(pass())
+    }
+
+    /// Claude Code asks twice about one call with a relative path, which must not need two approvals.
+    fn may_be_repeat(&self) -> bool {
+        self.client == HookClient::ClaudeCode
+            && self.event.tool_call.is_some()
+            && matches!(self.event.tool(), "read" | "write")
+    }
+
+    /// The `tools/call` that stands for this request.
+    fn call(&self, arguments: &str) -> Result<Call, Refusal> {
+        let meta = json!({"sessionId": self.event.session, "callId": self.event.tool_call});
+        let tool = self.event.tool();
+        let params = format!(r#"{{"name":"{tool}","arguments":{arguments},"_meta":{meta}}}"#);
+        let client = Listener {
+            id: None,
+            era: tollbook_mcp::Era::Legacy,
+            session: None,
+            client: Some(&http::HeaderValue::from_static(self.client.name())),
+            from: self.inbound.from(),
+        };
+        read::on_behalf(self.gateway, &client, "tools/call", &params)
+    }
+
+    /// Claude Code names the conversation in its hooks, but not in its MCP calls.
+    async fn announce_conversation(&self) -> Result<(), Refusal> {
+        let context = self.call("{}")?.context().unwrap_or_default();
+        let holder = self
+            .gateway
+            .replica
+            .read(|state| state.holder_of(&self.grant.id));
+        let (HookClient::ClaudeCode, Some(holder), Some(id), Some(conversation)) =
+            (self.client, holder, context.tool_call, context.conversation)
+        else {
+            return Ok(());
+        };
+        let key = HookKey::new(HookFactKind::Conversation, holder, id.as_bytes());
+        self.gateway
+            .ledger
+            .put_fact(key, Some(HookFact::Conversation(conversation)))
+            .await
+    }
+}
