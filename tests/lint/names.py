@@ -31,9 +31,9 @@ TERMS = {
 }
 # The audit log's format has the field `verdict` and the check `not_in_force`. Process log filters
 # name `tollbook_gate`, and the Makefile exports `PROGRAMS`. `get_program` belongs to the standard
-# library, and `ControlPlane` is Kubernetes' term.
+# library, `Program` to the shell parser, and `ControlPlane` is Kubernetes' term.
 FROZEN_NAMES = {"verdict", "Verdict", "NotInForce", "not_in_force", "tollbook_gate"}
-FROZEN_NAMES |= {"PROGRAMS", "get_program", "ControlPlane"}
+FROZEN_NAMES |= {"PROGRAMS", "get_program", "Program", "ControlPlane"}
 # The same crate and field, golden files, which are never changed, and mdBook's configuration.
 FROZEN_PATHS = re.compile(r"^node/gate/|/verdict\.rs$|.*/golden/.*|^docs/book\.toml$")
 # Users search the process log by its fields, so the names before `=` stay.

@@ -1,4 +1,4 @@
-"""Compares the verdicts of a `shell` condition with what real shells do. `run` starts this script."""
+"""Compares the decisions of a `shell` condition with what real shells do. `run` starts this script."""
 
 import json
 import re
@@ -49,13 +49,13 @@ def violations(effects: set[Effect]) -> list[Effect]:
     return sorted(it for it in effects if not re.fullmatch(PERMITTED[it[0]], it[1], re.DOTALL))
 
 
-def allowed_and_denied(program: str, lines: list[str]) -> tuple[list[str], list[str]]:
+def allowed_and_denied(executable: str, lines: list[str]) -> tuple[list[str], list[str]]:
     condition = {"path": "args", "op": "shell", "value": RULE}
     policy = {"version": "1", "tools": {"shell": {"require": [{"conditions": [condition]}]}}}
     calls = [{"command": line, "cwd": "/work", "workspace": "/work"} for line in lines]
-    output = subprocess.check_output([program], input="\n".join(map(json.dumps, [policy, *calls])).encode())
-    verdicts = list(zip(lines, output.splitlines(), strict=True))
-    return [line for line, it in verdicts if it == b"[]"], [line for line, it in verdicts if it != b"[]"]
+    output = subprocess.check_output([executable], input="\n".join(map(json.dumps, [policy, *calls])).encode())
+    decisions = list(zip(lines, output.splitlines(), strict=True))
+    return [line for line, it in decisions if it == b"[]"], [line for line, it in decisions if it != b"[]"]
 
 
 def compare(sandbox: Sandbox, shell: str, lines: list[str]) -> bool:
@@ -82,8 +82,8 @@ def detects_violations(sandbox: Sandbox, denied: list[str]) -> bool:
 
 
 def main() -> None:
-    program, work, count, seed = sys.argv[1:]
-    allowed, denied = allowed_and_denied(program, command_lines(int(count), int(seed)))
+    executable, work, count, seed = sys.argv[1:]
+    allowed, denied = allowed_and_denied(executable, command_lines(int(count), int(seed)))
     print(f"seed {seed}: {count} lines, of which the rule allows {len(allowed)}", flush=True)
     if len(allowed) < int(count) / 5:
         sys.exit("too few lines are allowed for a useful comparison")

@@ -45,29 +45,29 @@ const SHELLS: [&str; 9] = [
     "ash", "bash", "csh", "dash", "fish", "ksh", "sh", "tcsh", "zsh",
 ];
 
-pub(crate) fn is_opaque(program: &str) -> bool {
+pub(crate) fn is_opaque(executable: &str) -> bool {
     // Shells read `a+=b` as an assignment, `%1` as a job, and zsh reads `{a}` as a group.
-    OPAQUE.contains(&program)
-        || is_reserved(program)
-        || program.contains('=')
-        || program.starts_with(['%', '{', '-'])
+    OPAQUE.contains(&executable)
+        || is_reserved(executable)
+        || executable.contains('=')
+        || executable.starts_with(['%', '{', '-'])
 }
 
 /// Checks a command, and returns its program.
 pub(crate) fn check<'a>(words: &[ShellWord<'a>]) -> ShellResult<&'a str> {
-    let Some((program, arguments)) = words.split_first() else {
+    let Some((executable, arguments)) = words.split_first() else {
         return Err(unknown("", "is not a command"));
     };
-    let program = program.literal()?;
-    let file_name = program.rsplit('/').next().unwrap_or(program);
-    let reason = match program {
-        _ if is_opaque(program) => "changes the shell in a way that cannot be checked",
+    let executable = executable.literal()?;
+    let file_name = executable.rsplit('/').next().unwrap_or(executable);
+    let reason = match executable {
+        _ if is_opaque(executable) => "changes the shell in a way that cannot be checked",
         _ if SHELLS.contains(&file_name) && is_interactive(arguments) => {
             "starts a shell whose commands cannot be seen"
         }
         "printf" if printf_evaluates(arguments) => "could assign a variable",
         "test" | "[" if may_test_variable(arguments) => "could evaluate an argument",
-        _ => return Ok(program),
+        _ => return Ok(executable),
     };
     Err(unknown(&joined(words), reason))
 }

@@ -16,7 +16,7 @@ const ATTEMPT_STEPS: usize = 256;
 const SHORT_FLAG_STEPS: usize = 16;
 
 #[derive(Clone, Copy)]
-pub(crate) struct ProgramCall<'a> {
+pub(crate) struct ExecutableCall<'a> {
     pub(crate) words: &'a [ShellWord<'a>],
     /// The here-document or here-string, if that is the only input.
     pub(crate) stdin: Option<ShellWord<'a>>,
@@ -26,19 +26,19 @@ pub(crate) struct ProgramCall<'a> {
 
 impl ShellCheck<'_> {
     /// Passes if any synopsis matches. Otherwise, the one that matched furthest objects.
-    pub(crate) fn call(&self, call: ProgramCall<'_>) -> ShellResult {
+    pub(crate) fn call(&self, call: ExecutableCall<'_>) -> ShellResult {
         if call.depth > limits::DEPTH {
             return Err(over_limit(limits::DEPTH, "levels of nesting"));
         }
-        let program = builtins::check(call.words)?;
+        let executable = builtins::check(call.words)?;
         let bytes: usize = call.words.iter().map(|word| word.text.len()).sum();
-        let mut closest = (None, forbidden(program, "is not an allowed program"));
+        let mut closest = (None, forbidden(executable, "is not an allowed program"));
         self.spend(self.rule.commands.len())?;
         for synopsis in &self.rule.commands {
             let Some((_, slot)) = synopsis.head.first() else {
                 continue;
             };
-            if !self.is_program(slot, program)? {
+            if !self.is_executable(slot, executable)? {
                 continue;
             }
             self.spend(bytes + call.words.len() * (1 + synopsis.flags.listed.len()))?;
@@ -69,7 +69,7 @@ impl ShellCheck<'_> {
         &self,
         synopsis: &Synopsis,
         binding: &ArgumentBinding<'_>,
-        call: ProgramCall<'_>,
+        call: ExecutableCall<'_>,
     ) -> ShellResult {
         let depth = call.depth + 1;
         let mut directories = Cow::Borrowed(call.directories);
@@ -97,7 +97,7 @@ impl ShellCheck<'_> {
             self.constraint(slot, call.stdin.ok_or_else(missing)?)?;
         }
         match synopsis.is_wrapper() {
-            true => self.call(ProgramCall {
+            true => self.call(ExecutableCall {
                 words: binding.rest,
                 directories: &directories,
                 depth,
@@ -157,10 +157,10 @@ impl ShellCheck<'_> {
     }
 
     /// Whether a synopsis that begins with this slot is about the program.
-    fn is_program(&self, slot: &ArgumentSlot, program: &str) -> ShellResult<bool> {
+    fn is_executable(&self, slot: &ArgumentSlot, executable: &str) -> ShellResult<bool> {
         match slot.patterns.first() {
-            Some((name, must_match)) => Ok(self.matches(name, program)? == *must_match),
-            None => Ok(slot.lists(program)),
+            Some((name, must_match)) => Ok(self.matches(name, executable)? == *must_match),
+            None => Ok(slot.lists(executable)),
         }
     }
 

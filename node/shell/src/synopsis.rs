@@ -66,9 +66,10 @@ impl Synopsis {
     pub fn parse(text: &str, is_pattern: &dyn Fn(&str) -> bool) -> Result<Self, String> {
         let mut synopsis = Self::default();
         let mut words = text.split_ascii_whitespace();
-        let program = ArgumentSlot::parse(words.next().ok_or("it names no program")?, is_pattern)?;
-        program.check_as_program()?;
-        synopsis.head.push((FlagList::default(), program));
+        let executable =
+            ArgumentSlot::parse(words.next().ok_or("it names no program")?, is_pattern)?;
+        executable.check_as_executable()?;
+        synopsis.head.push((FlagList::default(), executable));
         while let Some(word) = words.next() {
             if let Some(mut flag) = word.strip_prefix('[') {
                 synopsis.extend_head()?;
@@ -195,7 +196,7 @@ impl ArgumentSlot {
         })
     }
 
-    fn check_as_program(&self) -> Result<(), String> {
+    fn check_as_executable(&self) -> Result<(), String> {
         if let SlotKind::OneOf(names) = &self.kind {
             return match names.iter().find(|name| builtins::is_opaque(name)) {
                 Some(name) if name == "cd" => Err("`cd` needs no entry; it follows `read`".into()),

@@ -6,7 +6,7 @@ use core::cell::Cell;
 
 use brush_parser::ast;
 
-use crate::invocation::ProgramCall;
+use crate::invocation::ExecutableCall;
 use crate::limits;
 use crate::objection::{ShellObjection, ShellResult, over_limit, unknown};
 use crate::paths::WorkingDirectories;
@@ -273,7 +273,7 @@ impl<'a> ScriptWalk<'a> {
                     .pop()
                     .flatten()
                     .filter(|_| inputs.is_empty() && !is_piped);
-                self.check.call(ProgramCall {
+                self.check.call(ExecutableCall {
                     words: &words,
                     stdin,
                     directories: before,

@@ -1,4 +1,4 @@
-//! The `shell` condition: its recorded verdicts, limits, messages and invalid rules.
+//! The `shell` condition: its recorded decisions, limits, messages and invalid rules.
 
 use serde_json::{Value, json};
 
@@ -24,12 +24,12 @@ fn decide(policy: &Policy, arguments: &Value) -> (&'static str, String) {
     let mut rules = trace.steps.iter().flat_map(|step| &step.rules);
     let condition = &rules.next().unwrap().conditions[0];
     assert_eq!(trace.denied.is_none(), condition.truth == Truth::True);
-    let verdict = match condition.truth {
+    let decision = match condition.truth {
         Truth::True => "true",
         Truth::False => "false",
         Truth::Indeterminate => "indeterminate",
     };
-    (verdict, condition.objection.clone().unwrap_or_default())
+    (decision, condition.objection.clone().unwrap_or_default())
 }
 
 fn in_workspace(policy: &Policy, command: &str) -> (&'static str, String) {
@@ -40,7 +40,7 @@ fn in_workspace(policy: &Policy, command: &str) -> (&'static str, String) {
 }
 
 #[test]
-fn no_recorded_verdict_changes() {
+fn no_recorded_decision_changes() {
     let policy = policy("args");
     let mut changed = Vec::new();
     let lines = include_str!("../corpus/shell.txt").lines();
@@ -147,17 +147,17 @@ fn nesting_ends_at_its_limit_on_a_small_stack() {
             ("if true; then true; elif true; then true; ", "; fi"),
             ("timeout 1 ", ""),
         ] {
-            let verdict = |depth, inner| {
+            let decision = |depth, inner| {
                 in_workspace(
                     &policy,
                     &(open.repeat(depth) + inner + &close.repeat(depth)),
                 )
                 .0
             };
-            assert_eq!(verdict(limits::DEPTH, "true"), "true", "{open}");
-            assert_eq!(verdict(limits::DEPTH, "true | |"), "indeterminate");
-            assert_eq!(verdict(limits::DEPTH + 1, "true"), "indeterminate");
-            assert_eq!(verdict(10_000, "true"), "indeterminate");
+            assert_eq!(decision(limits::DEPTH, "true"), "true", "{open}");
+            assert_eq!(decision(limits::DEPTH, "true | |"), "indeterminate");
+            assert_eq!(decision(limits::DEPTH + 1, "true"), "indeterminate");
+            assert_eq!(decision(10_000, "true"), "indeterminate");
         }
     };
     let thread = std::thread::Builder::new().stack_size(1 << 20);
@@ -193,9 +193,9 @@ fn large_commands_reach_a_limit_but_a_long_here_document_passes() {
             "steps",
         ),
     ] {
-        let (verdict, message) = in_workspace(&policy, &command);
+        let (decision, message) = in_workspace(&policy, &command);
         assert!(
-            verdict == "indeterminate" && message.ends_with(limit),
+            decision == "indeterminate" && message.ends_with(limit),
             "{message}"
         );
     }
@@ -207,9 +207,9 @@ fn overlapping_wrappers_reach_the_step_limit() {
         "args",
         &json!({"commands": vec!["nice <command>"; 8]}),
     ));
-    let (verdict, message) = in_workspace(&policy, &("nice ".repeat(15) + &"a".repeat(200)));
+    let (decision, message) = in_workspace(&policy, &("nice ".repeat(15) + &"a".repeat(200)));
     assert!(
-        verdict == "indeterminate" && message.ends_with("steps"),
+        decision == "indeterminate" && message.ends_with("steps"),
         "{message}"
     );
 }
