@@ -6,6 +6,7 @@ use std::fmt;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
+
 use tollbook_policy::json::{self, Json, Kind, ParseError, ProfileLimits, Value};
 
 use crate::client::HookClient;
@@ -160,6 +161,10 @@ impl HookEvent {
     /// [`Self::cwd`].
     pub fn arguments(&self, workspace: Option<&str>) -> String {
         let workspace = workspace.filter(|workspace| paths::is_resolved(workspace));
+        let worktree = workspace
+            .zip(self.cwd.as_deref())
+            .and_then(|(root, cwd)| paths::worktree(root, cwd));
+        let workspace = worktree.or(workspace);
         let mut fields = match &self.call.usage {
             ToolUse::Shell(command) => vec![("command", json!(command))],
             ToolUse::Read(all) | ToolUse::Write(all) => {

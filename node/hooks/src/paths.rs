@@ -87,6 +87,14 @@ pub(crate) fn relative<'p>(path: &'p str, workspace: &str) -> &'p str {
     }
 }
 
+/// The Git worktree that Claude Code has created in `workspace`, if `cwd` is inside one.
+pub(crate) fn worktree<'c>(workspace: &str, cwd: &'c str) -> Option<&'c str> {
+    let rest = cwd
+        .strip_prefix(workspace)?
+        .strip_prefix("/.claude/worktrees/")?;
+    cwd.strip_suffix(rest.trim_start_matches(|c| c != '/'))
+}
+
 /// Resolves each alternative of a glob pattern. The wildcards stay in the paths.
 pub(crate) fn resolve_pattern(client: HookClient, base: &str, pattern: &str) -> Vec<String> {
     match alternatives(pattern) {

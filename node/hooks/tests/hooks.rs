@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+
 use tollbook_hooks::HookClient::{self, ClaudeCode, Codex, GeminiCli};
 use tollbook_hooks::{HookEvent, HookPhase, HookStatus, TOOLS};
 
@@ -223,4 +224,19 @@ fn only_the_managed_entrys_calls_are_skipped() {
     assert!(!is_skipped(ClaudeCode, "mcp__own__x__pay", "own__x"));
     assert!(!is_skipped(ClaudeCode, "Bash", "own"));
     assert!(!is_skipped(GeminiCli, "mcp__own__pay", "own"));
+}
+
+#[test]
+fn a_worktree_inside_the_first_directory_is_the_workspace() {
+    for (cwd, workspace) in [
+        ("/w/.claude/worktrees/a", "/w/.claude/worktrees/a"),
+        ("/w/.claude/worktrees/a/src", "/w/.claude/worktrees/a"),
+        ("/w/.claude/worktrees", "/w"),
+        ("/x/.claude/worktrees/a", "/w"),
+    ] {
+        assert_eq!(
+            arguments(&event(ClaudeCode, &json!({"cwd": cwd})))["workspace"],
+            workspace
+        );
+    }
 }
