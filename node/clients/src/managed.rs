@@ -6,6 +6,7 @@
 mod check;
 
 use serde_json::{Value, json};
+
 use tollbook_hooks::{CLIENT_TIMEOUT, HookClient, MANAGED_SERVER_HEADER};
 
 pub use self::check::{ManagedDocument, ManagedWeakness};

@@ -140,6 +140,17 @@ fn an_unsafe_url_or_path_is_refused() {
 }
 
 #[test]
+fn a_hook_that_runs_another_executable_is_reported() {
+    for (binary, exit) in [
+        ("--binary=/opt/tollbook-1", 0),
+        ("--binary=/tollbook/true", 3),
+    ] {
+        let root = written(&[GATEWAY, binary]);
+        assert_eq!(code(&check(&root, &[GATEWAY])), exit, "{binary}");
+    }
+}
+
+#[test]
 fn a_missing_or_crashing_binary_blocks_a_call_but_fails_no_outcome() {
     for binary in ["--binary=/no/such/tollbook", "--binary=/bin/false"] {
         let root = written(&[GATEWAY, binary]);

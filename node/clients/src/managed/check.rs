@@ -1,6 +1,7 @@
 //! Finds the settings in an administrator's files that let calls bypass the gateway.
 
 use serde_json::Value;
+
 use tollbook_hooks::HookClient;
 
 use super::{
@@ -228,7 +229,9 @@ fn hook_url(client: HookClient, is_before: bool, hook: &Value) -> Option<String>
         return None;
     };
     let is_harmless = |pair: &[&str]| matches!(pair, [flag, _] if HARMLESS_FLAGS.contains(flag));
-    (executable.starts_with('/') && *name == client.name() && flags.chunks(2).all(is_harmless))
+    let is_tollbook =
+        executable.starts_with('/') && executable.rsplit('/').next()?.contains("tollbook");
+    (is_tollbook && *name == client.name() && flags.chunks(2).all(is_harmless))
         .then(|| url.replace('\\', ""))
 }
 
