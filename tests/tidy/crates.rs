@@ -7,17 +7,17 @@ use crate::tree::{self, File};
 
 /// The shipped crates and their allowed dependencies, without the prefix `tollbook-`. Each crate
 /// boundary hides something on purpose, so a new edge is a design change.
-const EDGES: [(&str, &str); 23] = [
+const EDGES: [(&str, &str); 24] = [
     (
         "admin",
-        "api audit authoring base clients control evidence export gate identity \
+        "api audit authoring base clients control evidence export gate hooks identity \
          policy raft state upstream",
     ),
     ("api", "authoring base control policy state"),
     ("audit", ""),
     ("authoring", "policy"),
     ("base", "audit"),
-    ("clients", "policy"),
+    ("clients", "hooks policy"),
     (
         "control",
         "audit base evidence export gate policy raft state storage upstream",
@@ -29,8 +29,12 @@ const EDGES: [(&str, &str); 23] = [
     ),
     ("evidence", "audit mcp policy state"),
     ("export", "audit base state upstream"),
-    ("gate", "audit base export mcp policy raft state upstream"),
+    (
+        "gate",
+        "audit base export hooks mcp policy raft state upstream",
+    ),
     ("goregex", ""),
+    ("hooks", "policy"),
     ("identity", "base control gate raft state upstream"),
     ("load", "base gate mcp upstream"),
     ("mcp", "policy"),
@@ -43,7 +47,7 @@ const EDGES: [(&str, &str); 23] = [
     (
         "tollbook",
         "api audit authoring base clients control daemon evidence export gate \
-         identity load mcp policy raft state storage upstream",
+         hooks identity load mcp policy raft state storage upstream",
     ),
     ("upstream", "audit base mcp state"),
 ];

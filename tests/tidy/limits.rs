@@ -28,6 +28,11 @@ const ROWS: &[(&str, &str)] = &[
         "Held calls",
         "waiting/WAITING_MAX waiting/WAITING_PER_GRANT",
     ),
+    (
+        "Sessions of hooks",
+        "HOOK_FACTS_PER_HOLDER state/HOOK_FACTS 30*HOOK_CALL_US",
+    ),
+    ("Hook calls that", "HOOK_FACTS_PER_HOLDER limits/SETTLED"),
     ("Changes pending", "state/CHANGES"),
     ("Admin connections", "admin/CONNECTIONS admin/READERS"),
     (

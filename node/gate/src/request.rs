@@ -7,10 +7,9 @@ mod enter;
 mod hold;
 mod hook;
 mod list;
+mod stream;
 
 use std::sync::Arc;
-
-use http::StatusCode;
 
 pub use self::enter::gateway;
 
@@ -37,14 +36,7 @@ pub(crate) async fn handle(
         }
     };
     if let Some(client) = inbound.hook {
-        let reply = Box::pin(hook::respond(
-            gateway,
-            (&grant, client),
-            &mut inbound,
-            &mut answer,
-        ))
-        .await;
-        return answer.finish(reply).await;
+        return Box::pin(hook::handle(gateway, &grant, client, inbound, answer)).await;
     }
     if let Some(other) = session_routing::whose(gateway, &grant, &inbound).await {
         return Box::pin(session_routing::pass_on(gateway, other, inbound, answer)).await;
@@ -75,7 +67,7 @@ async fn carry_out(
         },
         CallKind::List => Box::pin(list::carry_out(gateway, grant, call)).await,
         CallKind::Passing => Box::pin(enter::pass(gateway, grant, call, answer)).await,
-        CallKind::Dropped => Ok(Reply::empty(StatusCode::ACCEPTED)),
+        CallKind::Dropped => Ok(Reply::empty(http::StatusCode::ACCEPTED)),
     }
 }
 
@@ -97,9 +89,8 @@ async fn admit(
             admit_by = admit_by.after(forward::credentials_for(gateway, &grant, calls).await?);
         }
         let (ledger, policies) = (&gateway.ledger, &gateway.policies);
-        ledger
-            .check_handle_ownership(&grant, calls, &decided)
-            .await?;
+        let owned = ledger.check_handle_ownership(&grant, calls, &decided);
+        owned.await?;
         policies.find_tasks(&grant, calls, &mut decided).await?;
         policies.look_up_values(&grant, calls, &mut decided)?;
         if policies.any_learns_values() && decided.allows_all() {
@@ -125,19 +116,11 @@ async fn run(
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
     let ledger = &gateway.ledger;
-    if let Some(hook) = &call.hook {
-        let after_us = gateway.clock.moment().micros_since(call.received());
-        gateway.metrics.admitted(grant.server, after_us);
-        Box::pin(ledger.leave_to_client(grant, admitted, **hook)).await?;
-        return Ok(crate::answer::hook::pass());
+    if let Some(identity) = &call.hook {
+        return Box::pin(hook::release(gateway, grant, admitted, &call, identity)).await;
     }
     if call.kind() == CallKind::Listen {
-        let opened = forward::open(gateway, grant, admitted.send_by(), call, answer);
-        let mut opened = Box::pin(opened).await;
-        // A stream may last for days, so its outcome is that it opened.
-        let recorded = ledger.record_outcome(grant, admitted, &mut opened.outcome);
-        recorded.await?;
-        return Box::pin(opened.follow(answer)).await;
+        return Box::pin(stream::run(gateway, grant, admitted, call, answer)).await;
     }
     let mut ended = forward::forward(gateway, grant, &admitted, call, answer).await;
     ended.inspect(gateway, &admitted, answer).await;

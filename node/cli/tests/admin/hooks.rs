@@ -126,7 +126,10 @@ fn a_hook_grant_never_gets_a_policy_that_cannot_apply() {
         ("results", json!([{"find": "secrets", "do": "redact"}])),
         ("wrap", json!(true)),
         ("schema", json!("match")),
-        ("remember", json!([{"set": "to", "field": "result.to"}])),
+        (
+            "remember",
+            json!([{"set": "to", "rows": "result", "field": "row.to"}]),
+        ),
     ] {
         let policy = json!({
             "version": "1", "sets": {"to": {"kind": "email"}},

@@ -1,4 +1,4 @@
-//! The responses to the hooks of AI clients. Some clients run a tool after an HTTP error or an empty
+//! Responses to the hooks of AI clients. Some clients run a tool after an HTTP error or an empty
 //! response, so every response but a pass becomes the client's own form of a denial.
 
 use http::{Response, StatusCode};

@@ -19,6 +19,7 @@ use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::Inbound;
 use crate::read::{self, Listener};
+use crate::record::ledger::Admitted;
 
 /// One parsed request of a client's hook.
 struct HookRequest<'a> {
@@ -29,12 +30,13 @@ struct HookRequest<'a> {
     event: HookEvent,
 }
 
-pub(super) async fn respond(
+pub(super) async fn handle(
     gateway: &Arc<Gateway>,
-    (grant, client): (&Grant, HookClient),
-    inbound: &mut Inbound,
-    answer: &mut ResponseSender,
-) -> Reply {
+    grant: &Grant,
+    client: HookClient,
+    mut inbound: Inbound,
+    mut answer: ResponseSender,
+) {
     let handled = async {
         // The body may contain a result. Arguments get their own limit when the call is read.
         let limit = gateway.limits.body_bytes.max(gateway.limits.reply_bytes);
@@ -45,11 +47,11 @@ pub(super) async fn respond(
         let request = HookRequest {
             gateway,
             grant,
-            inbound,
+            inbound: &inbound,
             client,
             event,
         };
-        match (request.handle(answer).await, request.event.phase) {
+        match (request.handle(&mut answer).await, request.event.phase) {
             // The call has run, so a failure to record its end must not look like a denial.
             (Err(refusal), HookPhase::After(_)) => {
                 gateway.note_refusal(grant, &refusal);
@@ -58,10 +60,28 @@ pub(super) async fn respond(
             (result, _) => result,
         }
     };
-    handled.await.unwrap_or_else(|refusal| {
+    let reply = handled.await.unwrap_or_else(|refusal| {
         gateway.note_refusal(grant, &refusal);
         refusal.reply(&RequesterInfo::UNREAD)
-    })
+    });
+    answer.finish(reply).await;
+}
+
+/// Lets the client run an admitted call.
+pub(super) async fn release(
+    gateway: &Gateway,
+    grant: &Grant,
+    admitted: Admitted,
+    call: &Call,
+    identity: &HookCallIdentity,
+) -> Result<Reply, Refusal> {
+    let after_us = gateway.clock.moment().micros_since(call.received());
+    gateway.metrics.admitted(grant.server, after_us);
+    gateway
+        .ledger
+        .leave_to_client(grant, admitted, *identity)
+        .await?;
+    Ok(pass())
 }
 
 impl HookRequest<'_> {
@@ -87,13 +107,14 @@ impl HookRequest<'_> {
             HookPhase::After(_) if is_skipped => {}
             HookPhase::Before => {
                 gateway.ledger.check_budget(grant.id)?;
+                let secret = &gateway.sessions.key.for_call_digests();
                 let workspace = match event.session.as_deref().zip(event.cwd.as_deref()) {
-                    Some((session, cwd)) => gateway.ledger.workspace(grant, session, cwd).await?,
+                    Some(place) => gateway.ledger.workspace(grant, place, secret).await?,
                     None => None,
                 };
                 let text = event.arguments(workspace);
                 let mut call = self.call(&text)?;
-                let arguments = commit(&gateway.sessions.key.for_call_digests(), text.as_bytes());
+                let arguments = commit(secret, text.as_bytes());
                 let identity = HookCallIdentity { key, arguments };
                 if self.may_be_repeat()
                     && gateway.ledger.was_just_allowed(&identity)
@@ -121,7 +142,7 @@ impl HookRequest<'_> {
         Ok(pass())
     }
 
-    /// Claude Code asks twice about one call with a relative path, which must not need two approvals.
+    /// Claude Code asks twice about a call with a relative path. One approval must cover both.
     fn may_be_repeat(&self) -> bool {
         self.client == HookClient::ClaudeCode
             && self.event.tool_call.is_some()

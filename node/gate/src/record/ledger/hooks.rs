@@ -1,5 +1,7 @@
 //! Records the ends of calls that AI clients run themselves, and what links their hook requests.
 
+use tollbook_audit::commitment::commit;
+use tollbook_audit::hex;
 use tollbook_audit::record::{HOOK_CAUSE, NOT_REPORTED_CAUSE};
 use tollbook_mcp::ToolCall;
 use tollbook_policy::Policy;
@@ -35,15 +37,20 @@ impl Ledger {
     pub(crate) async fn workspace<'c>(
         &self,
         grant: &Grant,
-        session: &str,
-        cwd: &'c str,
+        (session, cwd): (&str, &'c str),
+        secret: &[u8; 32],
     ) -> Result<Option<&'c str>, Refusal> {
         let key = HookKey::new(
             HookFactKind::Workspace,
             SetHolder::Grant(grant.id),
             session.as_bytes(),
         );
-        let hash_of = |path: &str| handle(&format!("{session}\0{path}"));
+        let hash_of = |path: &str| {
+            handle(&hex(&commit(
+                secret,
+                format!("{session}\0{path}").as_bytes(),
+            )))
+        };
         if self.fact(&key).is_none() {
             let (bytes, hash) = (u32::try_from(cwd.len()).unwrap_or(u32::MAX), hash_of(cwd));
             self.put_fact(key, Some(HookFact::Workspace { bytes, hash }))
@@ -90,7 +97,7 @@ impl Ledger {
         stored.and(recorded).map_err(|_| Refusal::NoQuorum)
     }
 
-    /// Records a reported result as the late outcome of its call. The agent can forge such a report,
+    /// Records a reported result as the late outcome of its call. The agent can forge a report,
     /// so the result only adds to label counters, and never to a set of known values.
     pub(crate) async fn record_reported(
         &self,
