@@ -9,8 +9,8 @@ use tollbook_policy::json::{Json, ProfileLimits, parse};
 use tollbook_policy::{Direction, LanguageVersion, Policy, check_among, diff, only_restricts};
 use tollbook_state::State;
 use tollbook_state::command::{
-    ChangeKind, Command, ConsoleCommand, KNOWN_VALUES, LOCKS, PAYLOADS, PolicyDigest, PolicyPut,
-    SHADOWS, TOOL_CONTROL, TwoPersonMode,
+    ChangeKind, Command, ConsoleCommand, HOOKS, KNOWN_VALUES, LOCKS, PAYLOADS, PolicyDigest,
+    PolicyPut, SHADOWS, TOOL_CONTROL, TwoPersonMode,
 };
 
 use crate::change::checks;
@@ -48,7 +48,7 @@ pub(crate) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminA
         LanguageVersion::Integer => checks::version(state, SHADOWS)?,
         LanguageVersion::Locks => checks::version(state, LOCKS)?,
         LanguageVersion::KnownValues => checks::version(state, KNOWN_VALUES)?,
-        LanguageVersion::ParsedConditions => checks::version(state, 23)?,
+        LanguageVersion::ParsedConditions => checks::version(state, HOOKS)?,
     }
     if policy.uses_capture_fields() {
         checks::version(state, PAYLOADS)?;

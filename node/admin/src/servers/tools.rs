@@ -13,7 +13,7 @@ use tollbook_api::{
     Acceptance, ServerRecommendation, ServerTool, ServerToolVariant, ServerTools, ToolRejection,
 };
 use tollbook_audit::{hex, unhex};
-use tollbook_authoring::recommend::{classify_all, recommend};
+use tollbook_authoring::recommend::{classify_all, recommend, recommend_for_hooks};
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_base::times;
 use tollbook_state::command::{
@@ -89,9 +89,8 @@ pub(crate) async fn recommendation(
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
     let (mut accepted, mut quarantined) = (Vec::new(), Vec::new());
-    let server = context.replica.read(|state| {
+    let (server, is_hooks) = context.replica.read(|state| {
         let server = find(state, &name)?;
-        hooks::refuse(state, server.id, "use `tollbook policy library guarded`")?;
         for tool in state.tools_of(server.id) {
             let before = accepted.len();
             accepted.extend(
@@ -101,12 +100,15 @@ pub(crate) async fn recommendation(
             );
             quarantined.extend((accepted.len() == before).then(|| tool.name.clone()));
         }
-        Ok::<_, AdminApiError>(server.name.clone())
+        Ok::<_, AdminApiError>((server.name.clone(), server.upstream.is_hooks()))
     })?;
-    if accepted.is_empty() {
+    if accepted.is_empty() && !is_hooks {
         return Err(AdminApiError::NoAcceptedTools { name });
     }
     let recommendation = respond::blocking(move || {
+        if is_hooks {
+            return recommend_for_hooks(asked.read_only);
+        }
         let tools = accepted
             .iter()
             .map(|(name, text)| DescribedTool::pinned(name, text.as_deref()));

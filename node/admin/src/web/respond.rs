@@ -249,11 +249,7 @@ fn tags(mut text: &str, revisions: &mut Vec<u64>) -> Option<()> {
 }
 
 /// The URL that a server's clients are configured with.
-pub(crate) fn endpoint(
-    context: &AdminContext,
-    state: &tollbook_state::State,
-    server: ServerId,
-) -> String {
+pub(crate) fn endpoint(context: &AdminContext, state: &State, server: ServerId) -> String {
     let base = context.gateway.door.base_url.trim_end_matches('/');
     if server == ServerId::ALL {
         return format!("{base}/mcp/");
