@@ -24,7 +24,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
-	suite interop clients all-benchmarks cluster-faults agentdojo sql shell
+	suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -173,6 +173,10 @@ all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and eve
 agentdojo: setup #bench Tasks that need no human, and prompt injections that succeed, on AgentDojo
 	$(ALL_PROGRAMS)
 	bench/agentdojo/run $(PROGRAMS)/tollbook $(or $(AGENTDOJO),--chart docs/figures/agentdojo.svg)
+
+hook: setup #bench The time that `tollbook hook` adds to a built-in tool's call
+	$(ALL_PROGRAMS)
+	bench/hook $(PROGRAMS)/tollbook
 
 comparison: setup #bench A decision's cost compared with serde_json's and Cedar's (builds Cedar first)
 	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
