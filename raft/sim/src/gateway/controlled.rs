@@ -8,7 +8,7 @@ use tollbook_state::command::{
     Account, AdmissionControls, Command, DeferredRule, ExactCall, InspectionSummary, Micros,
     RoleAssignment, StaffRole, TOOL_CONTROL, TokenHash, ToolCommand,
 };
-use tollbook_state::{CommandResult, State};
+use tollbook_state::{ApprovalStatus, CommandResult, State};
 
 use super::Gateway;
 use crate::rng::Rng;
@@ -95,12 +95,14 @@ impl Gateway {
 
 /// An approver's next command, based on this node's state.
 fn decision(state: &State, rng: &mut Rng) -> ToolCommand {
-    let user = format!("approver-{}", rng.below(3));
+    let number = u8::try_from(rng.below(3)).expect("it is below 3");
+    let user = format!("approver-{number}");
     if state.role_assignment_of(&user).is_none() {
         let staff = RoleAssignment {
             user,
             role: StaffRole::Approver,
-            token: TokenHash([0; 32]),
+            // No two users may have the same token.
+            token: TokenHash([number; 32]),
             expires: Micros(u64::MAX),
         };
         return ToolCommand::RolePut {
@@ -109,7 +111,11 @@ fn decision(state: &State, rng: &mut Rng) -> ToolCommand {
             replaces: None,
         };
     }
-    match state.requests().next() {
+    // A change of the server voids requests, which stay stored until they expire.
+    match state
+        .requests()
+        .find(|request| request.status != ApprovalStatus::Void)
+    {
         Some(request) => ToolCommand::Decide {
             user,
             request: request.id.clone(),
