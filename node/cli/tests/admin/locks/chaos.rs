@@ -138,9 +138,12 @@ fn many_clients_that_reach_a_threshold_together_place_exactly_one_lock() {
                 let agent = agent.at(&fixture.nodes[client / 3 % 3]);
                 // Like a client, repeat a call that a busy node did not take.
                 scope.spawn(move || {
-                    eventually(|| {
+                    tollbook_kit::retry(|| {
                         let answer = call_at(client, &agent, "bank", "read");
-                        (answer.contains(LOCKED) || answer.contains("DENIED")).then_some(())
+                        let is_denied = answer.contains(LOCKED) || answer.contains("DENIED");
+                        is_denied
+                            .then_some(())
+                            .ok_or_else(|| format!("client {client} got: {answer}"))
                     });
                 });
             }
