@@ -7,7 +7,7 @@ use crate::tree::{self, File};
 
 /// The shipped crates and their allowed dependencies, without the prefix `tollbook-`. Each crate
 /// boundary hides something on purpose, so a new edge is a design change.
-const EDGES: [(&str, &str); 31] = [
+const EDGES: [(&str, &str); 32] = [
     (
         "admin",
         "api audit authoring base clients control evidence export gate hooks identity \
@@ -37,12 +37,13 @@ const EDGES: [(&str, &str); 31] = [
     ("export", "archive audit base state upstream"),
     (
         "gate",
-        "audit base export hooks mcp policy raft state tokens upstream",
+        "audit base export hooks limits mcp policy raft state tokens upstream",
     ),
     ("goregex", ""),
     ("hooks", "policy"),
     ("identity", "base control gate raft state tokens upstream"),
     ("inventory", "base"),
+    ("limits", "commands"),
     ("load", "base gate mcp upstream"),
     ("mcp", "policy"),
     ("policy", "goregex shell sql"),
@@ -103,7 +104,7 @@ const HEAVY: [(&str, &[&str]); 14] = [
     ("quinn", &["tollbook-raft"]),
     ("regex-automata", &["tollbook-goregex", "tollbook-policy"]),
     ("rocksdb", &["tollbook-storage"]),
-    ("simd-json", &["tollbook-mcp"]),
+    ("simd-json", &["tollbook-evidence", "tollbook-mcp"]),
     ("sqlparser", &["tollbook-sql"]),
 ];
 

@@ -29,7 +29,7 @@ use crate::grants::Grant;
 use crate::health::Health;
 use crate::ingress::IngressSettings;
 use crate::known::ValueKeys;
-use crate::limits::{Deadlines, Limits, SharedDeadlines};
+use crate::limits::{Capacity, Deadlines, Limits, Share, SharedDeadlines};
 use crate::metrics::Metrics;
 use crate::outages::ServerOutage;
 use crate::readers::Readers;
@@ -82,6 +82,7 @@ pub struct Gateway {
     pub clock: Clock,
     /// The tasks of calls and connections. A shutdown waits for them.
     pub tasks: TaskTracker,
+    pub(crate) capacity: Capacity,
     pub(crate) places: CallSlots,
     /// The admission steps, for messages that are evaluated while another call is in flight.
     pub(crate) admit: Admit,
@@ -135,8 +136,6 @@ pub(crate) type Admit = for<'a> fn(
 pub(crate) struct CallSlots {
     /// The runtime for calls that would delay others on the consensus thread.
     pub(crate) elsewhere: Handle,
-    /// In-flight calls.
-    pub(crate) calls: Arc<Semaphore>,
     /// The gateway's responses to servers' requests.
     pub(crate) answers: Arc<Semaphore>,
     /// Requests forwarded to other nodes.
@@ -153,11 +152,9 @@ pub(crate) struct CallSlots {
 }
 
 impl CallSlots {
-    /// `calls` is the limit for in-flight calls.
-    fn new(calls: usize, deadlines: SharedDeadlines) -> Self {
+    fn new(deadlines: SharedDeadlines) -> Self {
         Self {
             elsewhere: Handle::current(),
-            calls: Arc::new(Semaphore::new(calls)),
             answers: Arc::new(Semaphore::new(SERVER_ANSWERS)),
             passed_on: Arc::new(Semaphore::new(PASSED_ON)),
             cancellations: Semaphore::new(CANCELLATIONS),
@@ -227,7 +224,8 @@ impl Gateway {
 
             readers: Readers::new(&limits),
             metrics: Metrics::new(traces),
-            places: CallSlots::new(limits.calls, deadlines),
+            capacity: Capacity::new(&limits),
+            places: CallSlots::new(deadlines),
             replica,
             members,
             health,
@@ -267,7 +265,7 @@ impl Gateway {
     /// `unknown`. The node has already stopped accepting calls.
     pub async fn end(&self) {
         let all = u32::try_from(self.limits.calls).unwrap_or(u32::MAX);
-        let places = &self.places.calls;
+        let places = &self.capacity.slots;
         let drained = tokio::time::timeout(self.deadlines().drain, places.acquire_many(all));
         if drained.await.is_err() {
             tracing::warn!("calls were still in flight; their outcome is recorded as unknown");
@@ -304,10 +302,16 @@ impl Gateway {
         // Check this first: a shutdown waits for all slots, so none is free during one.
         let open = self.health.check_open();
         let place = open.and_then(|()| self.health.check_vote()).and_then(|()| {
-            let place = Arc::clone(&self.places.calls).try_acquire_owned();
+            let place = Arc::clone(&self.capacity.slots).try_acquire_owned();
             place.map_err(|_none_free| Refusal::Busy)
         });
         place.inspect_err(|refusal| self.metrics.refused(refusal))
+    }
+
+    /// Takes a slot for a request that the gateway makes on behalf of the grant's client.
+    pub(crate) fn take_slot_for(&self, grant: &Grant) -> Option<(OwnedSemaphorePermit, Share)> {
+        let slot = self.take_call_slot().ok()?;
+        Some((slot, self.capacity.share_of_user(grant.party)?))
     }
 
     /// The client's statement for a new session ID, if every node can read such an ID.
@@ -317,7 +321,7 @@ impl Gateway {
 
     /// The number of in-flight calls.
     pub fn calls(&self) -> usize {
-        let free = self.places.calls.available_permits();
+        let free = self.capacity.slots.available_permits();
         self.limits.calls.saturating_sub(free)
     }
 

@@ -19,6 +19,7 @@ use tollbook_upstream::stdio::{GATEWAY_GRANT, ProcessOwner};
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::inbound::Inbound;
+use crate::limits::Party;
 use crate::sender::{RequestSender, SenderFault};
 use crate::token::{Token, TokenClass};
 
@@ -40,6 +41,8 @@ pub(crate) struct Grant {
     pub(crate) policy: Option<String>,
     /// Whether the gateway uses upstream OAuth for the server.
     pub(crate) is_connected: bool,
+    /// Whose share of the node its calls use.
+    pub(crate) party: Party,
     presented: Presented,
 }
 
@@ -78,13 +81,14 @@ impl Grant {
             upstream: server.upstream.clone(),
             policy: grant.policy.clone(),
             is_connected: state.connector(&grant.server).is_some(),
+            party: party_of(state, grant),
             presented: presented.clone(),
         })
     }
 
     /// Represents all servers of a grant until a request is rewritten for one of them. It has no
     /// server and no policy, so it cannot admit a call.
-    fn whole(grant: &StoredGrant, presented: &Presented) -> Self {
+    fn whole(state: &State, grant: &StoredGrant, presented: &Presented) -> Self {
         Self {
             id: grant.id,
             server: ServerId::ALL,
@@ -97,6 +101,7 @@ impl Grant {
             },
             policy: None,
             is_connected: false,
+            party: party_of(state, grant),
             presented: presented.clone(),
         }
     }
@@ -158,6 +163,13 @@ impl Grant {
 /// The dummy hash that is compared for an unknown ID. No token hashes to it.
 const NO_TOKEN: TokenHash = TokenHash([0; 32]);
 
+fn party_of(state: &State, grant: &StoredGrant) -> Party {
+    let holder = state.token_holder(grant);
+    let user = state.acting_user(holder);
+    let user = user.and_then(|_| state.grant_history(&holder.id)?.user);
+    user.map_or(Party::Grant(holder.id), Party::User)
+}
+
 /// The user whose home a stdio server's process gets. Other servers need no lookup.
 pub(crate) fn process_user(state: &State, server: &Server, grant: &GrantId) -> Option<UserId> {
     server.upstream.stdio()?;
@@ -194,6 +206,7 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
         upstream: server.upstream.clone(),
         policy: None,
         is_connected,
+        party: Party::Grant(GATEWAY_GRANT),
         presented: Presented {
             token: PresentedToken::Token(NO_TOKEN),
             sender: RequestSender::default(),
@@ -264,7 +277,9 @@ pub(crate) fn authenticate(
             {
                 None
             }
-            None => inbound.aggregate.map(|_| Grant::whole(grant, presented)),
+            None => inbound
+                .aggregate
+                .map(|_| Grant::whole(state, grant, presented)),
             Some(server) => {
                 let (_, part) = state
                     .parts_of(grant)

@@ -30,7 +30,7 @@ use self::body::RequestBody;
 use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::Reply;
-use crate::limits::{Deadlines, Limits};
+use crate::limits::{BodyMemory, Deadlines, Limits};
 use crate::sender::{ClientCertificate, RequestSender, SenderFault, VerifiedProof, client_address};
 use crate::tls::Tls;
 
@@ -287,10 +287,10 @@ impl Inbound {
     /// Reads the body, at most `bytes_max` of it, within `time`.
     pub(crate) async fn take_body(
         &mut self,
-        bytes_max: usize,
+        (bytes_max, memory): (usize, BodyMemory),
         time: Duration,
     ) -> Result<Bytes, Refusal> {
-        let body = self.body.take(bytes_max, time).await?;
+        let body = self.body.take((bytes_max, memory), time).await?;
         if let Some(receipt) = &self.receipt {
             receipt.request_sha256.get_or_init(|| sha256_hex(&body));
         }

@@ -19,7 +19,6 @@ pub mod ingress;
 mod inspect;
 mod inventory;
 pub mod known;
-pub mod limits;
 pub mod listen;
 mod locks;
 pub mod maintenance;
@@ -44,4 +43,5 @@ mod trace;
 
 pub use self::answer::receipt::{RECEIPT_TYPE, ReceiptClaims};
 
+pub use tollbook_limits as limits;
 pub use tollbook_tokens::token;

@@ -106,9 +106,8 @@ pub(crate) async fn read(
     collect(&inbound.headers)
         .check_content()
         .map_err(Refusal::HeaderFault)?;
-    let body = inbound
-        .take_body(gateway.limits.body_bytes, gateway.deadlines().body)
-        .await?;
+    let room = (gateway.limits.body_bytes, gateway.capacity.body_memory());
+    let body = inbound.take_body(room, gateway.deadlines().body).await?;
     if !may_batch(gateway, grant, inbound, &body) {
         let call = of_message(gateway, grant, inbound, body.into())?;
         check_asked(gateway, grant, &call).await?;

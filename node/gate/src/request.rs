@@ -35,6 +35,9 @@ pub(crate) async fn handle(
             return enter::reject_unauthenticated(gateway, &inbound, &refusal, answer).await;
         }
     };
+    let Some(_share) = gateway.capacity.share_of_user(grant.party) else {
+        return Box::pin(enter::reject_busy(gateway, &grant, inbound, answer)).await;
+    };
     if let Some(client) = inbound.hook {
         return Box::pin(hook::handle(gateway, &grant, client, inbound, answer)).await;
     }
@@ -59,6 +62,8 @@ async fn carry_out(
     call: Call,
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
+    let share = gateway.capacity.share_of_server(grant.server);
+    let _share = share.ok_or(Refusal::Busy)?;
     match call.kind() {
         CallKind::Evaluated | CallKind::Listen => match admit(gateway, grant, &[&call]).await {
             Ok((grant, all)) => run(gateway, &grant, enter::only(all)?, call, answer).await,
@@ -98,6 +103,9 @@ async fn admit(
             Box::pin(policies.note_supplied(&grant, calls, &mut decided, left)).await?;
         }
         policies.prepare_approvals(&grant, calls, &mut decided)?;
+        let left = admit_by.left(gateway.clock.moment());
+        let turn = gateway.capacity.turn(grant.party, left).await;
+        let _turn = turn.ok_or(Refusal::PastAdmit)?;
         // One Raft entry reads `seen`, uses an approval, takes the quota and appends the intents.
         let reserved = ledger.reserve_and_record(&grant, calls, decided, admit_by);
         if let Reserved::Admitted(admitted) = reserved.await? {

@@ -66,7 +66,8 @@ impl Sessions {
             node,
             key,
             asked: RecentRequests::up_to(PENDING_REQUESTS_MAX),
-            called_off: RecentRequests::up_to(PENDING_REQUESTS_MAX),
+            // Its entries end with their calls, so `limits.calls` bounds it.
+            called_off: RecentRequests::up_to(usize::MAX),
             owed: Owed::default(),
             waiting: WaitingCalls::new(),
             held: RecentRequests::up_to(HELD_SESSIONS_MAX),

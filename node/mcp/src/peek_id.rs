@@ -82,14 +82,27 @@ impl RequestIdScanner {
     /// Scans the next piece of the body.
     #[must_use]
     pub fn after(mut self, piece: &[u8]) -> Self {
-        for &byte in piece {
-            if self.at == At::Lost {
-                break;
-            }
+        let mut bytes = piece.iter().copied();
+        while let Some(byte) = self.next_that_matters(&mut bytes) {
             let is_whole = self.follows(byte);
             self.at = if is_whole { self.step(byte) } else { At::Lost };
         }
         self
+    }
+
+    /// Skips the bytes that leave the state as it is. Most of a body is plain text in its `params`.
+    fn next_that_matters(&self, bytes: &mut impl Iterator<Item = u8>) -> Option<u8> {
+        let is_in_nested_text = matches!(
+            self.at,
+            At::Text {
+                depth: 1..,
+                escaped: false
+            }
+        );
+        if is_in_nested_text && self.character.1 == 0 {
+            return bytes.find(|byte| !byte.is_ascii() || matches!(byte, b'"' | b'\\'));
+        }
+        bytes.next().filter(|_| self.at != At::Lost)
     }
 
     /// The request's id, if the whole body has been scanned and the id is unambiguous. `None` for a

@@ -31,7 +31,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tokio::runtime::{self, Handle};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::filter::BodyFilter;
@@ -61,6 +61,8 @@ pub struct PoolLimits {
     pub connect: Duration,
     /// Connections to one server, busy and idle. A stream holds its own until it ends.
     pub connections: usize,
+    /// Idle connections to all servers together.
+    pub idle_connections: usize,
     /// The size limit for a response's headers. At least 8192.
     pub head_bytes: usize,
     /// The idle timeout of a connection. Common servers close after 5 s, and a request that races
@@ -77,6 +79,7 @@ impl Default for PoolLimits {
         Self {
             connect: Duration::from_secs(3),
             connections: 256,
+            idle_connections: 1024,
             head_bytes: 64 << 10,
             idle: Duration::from_secs(4),
             origins: 4096,
@@ -108,6 +111,7 @@ struct PoolShared {
     tasks: TaskTracker,
     clock: Clock,
     lanes: Mutex<OriginPools>,
+    idle_places: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
@@ -162,6 +166,7 @@ impl Pool {
         let lanes = Mutex::new(OriginPools::Open(HashMap::new()));
         Self {
             shared: Arc::new(PoolShared {
+                idle_places: Arc::new(Semaphore::new(limits.idle_connections)),
                 limits,
                 tls,
                 tasks,
@@ -296,7 +301,7 @@ impl PoolShared {
                 origins: self.limits.origins,
             });
         }
-        let lane = Arc::new(OriginPool::new(self.clock, &self.limits));
+        let lane = Arc::new(OriginPool::new(self));
         lanes.insert(origin.clone(), Arc::clone(&lane));
         Ok(lane)
     }
@@ -386,9 +391,16 @@ impl Lease {
         if keep.is_zero() || is_closed || connection.foreign_uses >= FOREIGN_USES_MAX {
             return;
         }
+        let Ok(place) = Arc::clone(&lane.idle_places).try_acquire_owned() else {
+            return;
+        };
         connection.gateway.disarm();
         let until = lane.clock.moment().after(keep);
-        lane.idle().push(Idle { connection, until });
+        lane.idle().push(Idle {
+            connection,
+            until,
+            _place: place,
+        });
         // If the pool was closed meanwhile, this connection would otherwise be left behind.
         if lane.permits.is_closed() {
             lane.idle().clear();

@@ -58,6 +58,24 @@ async fn a_node_at_its_in_flight_limit_is_busy_and_recovers() {
     gateway.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn by_default_hundreds_of_slow_calls_reach_one_server_together() {
+    let gateway = Gateway::with(|_| {}).await;
+    let grant = gateway.grant(ALLOW).await;
+    let call = RawRequest::call(&grant, "hang", "{}").bytes();
+    let mut clients = Vec::new();
+    for _ in 0..300 {
+        let mut client = Client::connect(gateway.address()).await;
+        client.send(&call).await;
+        clients.push(client);
+    }
+    until("all calls", || gateway.trial.sample.calls("hang") == 300).await;
+    assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "hi");
+    drop(clients);
+    gateway.await_outcomes(301).await;
+    gateway.stop().await;
+}
+
 /// `Refusal::Busy`, caused by the limit on connections to one server. The charge is refunded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_finds_no_connection_to_its_server_costs_nothing() {

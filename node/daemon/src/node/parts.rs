@@ -223,6 +223,7 @@ pub(super) fn gateway(
     let limits = PoolLimits {
         connect: config.deadlines.connect,
         connections: config.limits.upstream_connections,
+        idle_connections: config.limits.idle_upstream_connections(),
         ways: connect_rules(config, own_ports, &secrets),
         ..PoolLimits::default()
     };

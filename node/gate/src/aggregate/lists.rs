@@ -172,7 +172,11 @@ async fn fetch_all(
             return None;
         }
         // Spawned, so that the call runs to its outcome even if the wait times out.
-        let (place, own, part) = (gateway.take_call_slot().ok()?, client.clone(), part.clone());
+        let (place, own, part) = (
+            gateway.take_slot_for(&client.whole)?,
+            client.clone(),
+            part.clone(),
+        );
         let fetched = async move {
             let entries = Box::pin(fetch(&own, list, &part)).await;
             let names = entries

@@ -497,7 +497,7 @@ pub(super) async fn join(
     ended: impl FnOnce(bool) + Send + 'static,
 ) -> bool {
     let (gateway, grant, steps) = (Arc::clone(&client.gateway), grant.clone(), client.steps);
-    let Ok(place) = gateway.take_call_slot() else {
+    let Some(place) = gateway.take_slot_for(&grant) else {
         ended(true);
         return false;
     };

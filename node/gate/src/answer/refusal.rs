@@ -50,7 +50,7 @@ pub(crate) enum Refusal {
     BodyLate,
     /// The body is larger than `limits.body_bytes`.
     BodyTooLarge { limit: usize },
-    /// `limits.calls` calls are already in flight.
+    /// The node is full or overloaded, or the user or the server has its share of it.
     Busy,
     /// A lock denies this `tools/call`.
     CallLocked {

@@ -536,7 +536,6 @@ impl<'a> Cancellable<'a> {
 }
 
 impl Drop for Cancellable<'_> {
-    /// Only cleanup: the oldest entries are evicted anyway.
     fn drop(&mut self) {
         drop(self.gateway.sessions.called_off.take(&self.key));
     }

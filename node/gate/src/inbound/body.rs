@@ -13,7 +13,7 @@ use tollbook_mcp::{Era, RequestIdScanner};
 use super::names_modern;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::Reply;
-use crate::limits::{Deadlines, Limits};
+use crate::limits::{BodyMemory, Deadlines, Limits};
 
 /// A rejected body is still read to its end, up to this multiple of `limits.body_bytes`. The error
 /// response needs the request ID, and many clients read no response until they have sent
@@ -31,6 +31,8 @@ pub(super) struct RequestBody {
     /// Searches a discarded body for the request ID. `None` if a part of the body was consumed
     /// elsewhere, because the rest alone could be mistaken for a different message.
     glimpse: Option<RequestIdScanner>,
+    /// Held until the request ends.
+    memory: Option<BodyMemory>,
 }
 
 impl RequestBody {
@@ -43,6 +45,7 @@ impl RequestBody {
             declared: declared.and_then(|text| text.parse().ok()),
             era: if is_modern { Era::Modern } else { Era::Legacy },
             glimpse: Some(RequestIdScanner::default()),
+            memory: None,
         }
     }
 
@@ -54,23 +57,27 @@ impl RequestBody {
     /// Reads the whole body, at most `bytes_max`, within `time`.
     pub(super) async fn take(
         &mut self,
-        bytes_max: usize,
+        (bytes_max, memory): (usize, BodyMemory),
         time: Duration,
     ) -> Result<Bytes, Refusal> {
         if self.declared.is_some_and(|bytes| bytes > bytes_max) {
             return Err(Refusal::BodyTooLarge { limit: bytes_max });
         }
         let mut body = BytesMut::with_capacity(self.declared.unwrap_or(0));
-        let glimpse = self.glimpse.take();
+        let (glimpse, memory) = (self.glimpse.take(), self.memory.insert(memory));
         let read = async {
             while let Some(frame) = self.incoming.frame().await {
                 // A truncated body means that the client has left, so the error does not matter.
                 let Ok(data) = frame.map_err(|_broken| Refusal::BodyLate)?.into_data() else {
                     continue;
                 };
-                if body.len().saturating_add(data.len()) > bytes_max {
+                let bytes = body.len().saturating_add(data.len());
+                let too_large = (bytes > bytes_max).then_some(bytes_max);
+                if too_large.is_some() || !memory.grow_to(bytes) {
                     self.glimpse = glimpse.map(|glimpse| glimpse.after(&body).after(&data));
-                    return Err(Refusal::BodyTooLarge { limit: bytes_max });
+                    return Err(
+                        too_large.map_or(Refusal::Busy, |limit| Refusal::BodyTooLarge { limit })
+                    );
                 }
                 body.extend_from_slice(&data);
             }

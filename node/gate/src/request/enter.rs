@@ -15,7 +15,7 @@ use crate::forward::{self, opens_notices, reopen};
 use crate::gateway::{Gateway, GatewayParts};
 use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
-use crate::read::Received;
+use crate::read::{Received, RejectedMessage};
 use crate::record::ledger::{AdmissionError, Admitted};
 use crate::trace::OpenTrace;
 use crate::{outage_check, session_routing};
@@ -107,6 +107,18 @@ pub(super) async fn reject_unauthenticated(
 ) {
     gateway.note_unauthenticated(inbound.from().or(inbound.source), refusal);
     answer.finish(refusal.reply(&RequesterInfo::UNREAD)).await;
+}
+
+/// Rejects a request of a user who has more than a fair share of a busy node.
+pub(super) async fn reject_busy(
+    gateway: &Gateway,
+    grant: &Grant,
+    mut inbound: Inbound,
+    answer: ResponseSender,
+) {
+    let rejected = RejectedMessage::from(Refusal::Busy);
+    let reply = rejected.reply(gateway, grant, &mut inbound).await;
+    answer.finish(reply).await;
 }
 
 /// Runs a call, and returns its response, or the end of it if a stream has begun.

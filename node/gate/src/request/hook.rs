@@ -40,7 +40,12 @@ pub(super) async fn handle(
     let handled = async {
         // The body may contain a result. Arguments get their own limit when the call is read.
         let limit = gateway.limits.body_bytes.max(gateway.limits.reply_bytes);
-        let body = inbound.take_body(limit, gateway.deadlines().body).await?;
+        let body = inbound
+            .take_body(
+                (limit, gateway.capacity.body_memory()),
+                gateway.deadlines().body,
+            )
+            .await?;
         let event = HookEvent::parse(client, &body)
             .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
         drop(body);

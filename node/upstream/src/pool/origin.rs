@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use tollbook_base::clock::{Clock, Moment};
 
-use super::{Connection, PoolLimits, PoolShared};
+use super::{Connection, PoolShared};
 use crate::{ConnectFailure, NotSent, within};
 
 /// The consecutive failures after which connections back off, with the first and the longest pause.
@@ -28,6 +28,8 @@ pub(super) struct OriginPool {
     /// One permit for each busy connection. A new one is opened only if none is idle, so busy and
     /// idle ones together never exceed the limit.
     pub(super) permits: Arc<Semaphore>,
+    /// Shared by all servers: one permit for each idle connection.
+    pub(super) idle_places: Arc<Semaphore>,
     idle: Mutex<Vec<Idle>>,
     health: Mutex<Reachability>,
 }
@@ -44,14 +46,16 @@ struct Reachability {
 pub(super) struct Idle {
     pub(super) connection: Connection,
     pub(super) until: Moment,
+    pub(super) _place: OwnedSemaphorePermit,
 }
 
 impl OriginPool {
-    pub(super) fn new(clock: Clock, limits: &PoolLimits) -> Self {
+    pub(super) fn new(shared: &PoolShared) -> Self {
         Self {
-            clock,
-            idle_limit: limits.idle,
-            permits: Arc::new(Semaphore::new(limits.connections)),
+            clock: shared.clock,
+            idle_limit: shared.limits.idle,
+            permits: Arc::new(Semaphore::new(shared.limits.connections)),
+            idle_places: Arc::clone(&shared.idle_places),
             idle: Mutex::default(),
             health: Mutex::default(),
         }

@@ -208,6 +208,20 @@ async fn an_idle_connection_is_closed_in_time() {
 }
 
 #[tokio::test]
+async fn all_servers_share_the_limit_on_idle_connections() {
+    let bench = Bench::with(PoolLimits {
+        idle_connections: 1,
+        ..PoolLimits::default()
+    });
+    let serve = || bench.server(|_, stream, seen| answer_all(stream, seen, OK));
+    let ((first, kept), (second, closed)) = (serve().await, serve().await);
+    for target in [&first, &second, &first, &second] {
+        bench.exchange(target).await.expect("a reply");
+    }
+    assert_eq!((kept.connections(), closed.connections()), (1, 2));
+}
+
+#[tokio::test]
 async fn a_body_dropped_before_its_end_costs_its_connection() {
     let bench = Bench::new();
     let reply = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n3\r\na b\r\n";

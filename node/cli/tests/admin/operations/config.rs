@@ -31,7 +31,7 @@ fn show_names_the_source_of_each_value_that_the_node_uses() {
             "60",
             "environment variable TOLLBOOK_LIMITS_HEADERS".to_owned(),
         ),
-        ("limits.calls", "4096", "default".to_owned()),
+        ("limits.sources", "64", "default".to_owned()),
         ("node.id", "1", node.path("data/tollbook.toml:11")),
     ] {
         let found = setting(&node, key);

@@ -1,11 +1,21 @@
-//! The gateway's system limits and timeouts. Reaching one rejects the request; it never causes a
-//! silent wait. They are set under `[limits]` and `[timeouts]` in `tollbook.toml`; see
+//! A node's limits and timeouts, and how its users and servers share them. Reaching a limit rejects
+//! the request. They are set under `[limits]` and `[timeouts]` in `tollbook.toml`; see
 //! `docs/reference/configuration.md`.
+
+mod bodies;
+mod capacity;
+mod resources;
+mod shares;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+
+pub use self::bodies::BodyMemory;
+pub use self::capacity::Capacity;
+use self::resources::NodeResources;
+pub use self::shares::{Party, Share};
 
 /// The allowance for an event's bytes other than its data, such as field names and an ID.
 const FRAMING: usize = 4 << 10;
@@ -46,16 +56,18 @@ pub struct Limits {
 }
 
 impl Default for Limits {
+    /// The limits on calls and connections depend on this process's memory and open-file limit.
     fn default() -> Self {
+        let resources = NodeResources::of_this_process();
         Self {
             body_bytes: 4 << 20,
             reply_bytes: 16 << 20,
             event_bytes: 4 << 20,
             head_bytes: 64 << 10,
             headers: 100,
-            calls: 4096,
-            connections: 8192,
-            upstream_connections: 256,
+            calls: resources.calls(),
+            connections: resources.connections(),
+            upstream_connections: resources.calls(),
             policy_bytes: 1 << 20,
             refusals_per_second: 50,
             refusals_burst: 500,
@@ -94,18 +106,18 @@ pub struct Deadlines {
 
 /// The current [`Deadlines`], which a reload replaces. Clones share them.
 #[derive(Clone, Debug)]
-pub(crate) struct SharedDeadlines(Arc<ArcSwap<Deadlines>>);
+pub struct SharedDeadlines(Arc<ArcSwap<Deadlines>>);
 
 impl SharedDeadlines {
-    pub(crate) fn new(deadlines: Deadlines) -> Self {
+    pub fn new(deadlines: Deadlines) -> Self {
         Self(Arc::new(ArcSwap::from_pointee(deadlines)))
     }
 
-    pub(crate) fn get(&self) -> Deadlines {
+    pub fn get(&self) -> Deadlines {
         **self.0.load()
     }
 
-    pub(crate) fn set(&self, deadlines: Deadlines) {
+    pub fn set(&self, deadlines: Deadlines) {
         self.0.store(Arc::new(deadlines));
     }
 }
@@ -124,8 +136,13 @@ impl Limits {
             .unwrap_or_else(|| (total / 20).min(1 << 30))
     }
 
+    /// The most idle connections to all servers together.
+    pub fn idle_upstream_connections(&self) -> usize {
+        self.calls.max(resources::CALLS_MIN) / 2
+    }
+
     /// The size limit for an event that may be a call's response, including its framing.
-    pub(crate) fn answer_event_bytes(&self) -> usize {
+    pub fn answer_event_bytes(&self) -> usize {
         self.reply_bytes
             .max(self.event_bytes)
             .saturating_add(FRAMING)

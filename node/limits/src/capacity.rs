@@ -1,0 +1,194 @@
+//! Decides which calls a busy node takes.
+//!
+//! Calls that wait for servers use up slots, and calls that arrive too fast use up CPU time. In both
+//! cases the node rejects those who hold the most first, before it spends any work on their calls.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout};
+
+use tollbook_commands::command::ServerId;
+
+use crate::resources::NodeResources;
+use crate::shares::{Party, Share, Shares};
+use crate::{BodyMemory, Limits};
+
+/// Up to this many calls in flight, all slots are open to anyone.
+const UNRESERVED_CALLS: usize = 4096;
+/// Intents that are prepared and committed at once: enough for two full Raft entries. Other calls
+/// wait without using a thread, which keeps the threads free to respond.
+const TURNS: usize = 512;
+/// More turns, for users with no waiting call, so that they do not wait behind a busy user's calls.
+const SPARE_TURNS: usize = 64;
+/// Calls that may wait for a turn. Once half of them do, the node is overloaded.
+const QUEUED_MAX: usize = 8192;
+
+/// A node's slots for calls in flight, its queue for recording intents, and its memory for bodies.
+#[derive(Debug)]
+pub struct Capacity {
+    /// A permit for each call or stream in flight.
+    pub slots: Arc<Semaphore>,
+    /// The last slots, which are kept for users and servers that hold few.
+    reserved: usize,
+    in_flight: Shares,
+    turns: Semaphore,
+    spare_turns: Semaphore,
+    queue: Semaphore,
+    queued: Shares,
+    /// Since the queue was last empty, a call has used a third of its time to wait for a turn.
+    is_late: AtomicBool,
+    free_body_bytes: Arc<AtomicUsize>,
+}
+
+impl Capacity {
+    pub fn new(limits: &Limits) -> Self {
+        // A body is copied a few times on its way to the audit log.
+        let body_bytes = NodeResources::of_this_process().memory_bytes / 8;
+        let body_bytes = body_bytes.max(limits.body_bytes.saturating_mul(16));
+        Self {
+            slots: Arc::new(Semaphore::new(limits.calls)),
+            reserved: (limits.calls / 5).min(limits.calls.saturating_sub(UNRESERVED_CALLS)),
+            in_flight: Shares::default(),
+            turns: Semaphore::new(TURNS),
+            spare_turns: Semaphore::new(SPARE_TURNS),
+            queue: Semaphore::new(QUEUED_MAX),
+            queued: Shares::default(),
+            is_late: AtomicBool::new(false),
+            free_body_bytes: Arc::new(AtomicUsize::new(body_bytes)),
+        }
+    }
+
+    /// Counts a call that has a slot for its user. `None` if the user must leave it to others.
+    pub fn share_of_user(&self, user: Party) -> Option<Share> {
+        let free = self.queue.available_permits();
+        let is_overloaded = free <= QUEUED_MAX / 2 || self.is_late.load(Ordering::Relaxed);
+        if is_overloaded && !self.queued.is_within_share(user, free) {
+            return None;
+        }
+        self.share(user, self.reserved)
+    }
+
+    /// The same for its server. A server may use half of the reserved slots, so that a busy user
+    /// leaves some to that server's other users.
+    pub fn share_of_server(&self, server: ServerId) -> Option<Share> {
+        self.share(Party::Server(server), self.reserved / 2)
+    }
+
+    fn share(&self, party: Party, reserved: usize) -> Option<Share> {
+        let free_before = self.slots.available_permits() + 1;
+        let is_allowed =
+            free_before > reserved || self.in_flight.is_within_share(party, free_before);
+        is_allowed.then(|| self.in_flight.count(party))
+    }
+
+    /// Waits, in order of arrival, for a turn to record an intent. `None` if the queue is full, or
+    /// after `within`.
+    pub async fn turn(&self, user: Party, within: Duration) -> Option<SemaphorePermit<'_>> {
+        if let Ok(turn) = self.turns.try_acquire() {
+            self.is_late.store(false, Ordering::Relaxed);
+            return Some(turn);
+        }
+        if self.queued.held_by(user) == 0
+            && let Ok(turn) = self.spare_turns.try_acquire()
+        {
+            return Some(turn);
+        }
+        let _queued = (self.queue.try_acquire().ok()?, self.queued.count(user));
+        let began = Instant::now();
+        // Boxed, so that it does not enlarge the future of every call.
+        let turn = Box::pin(timeout(within, self.turns.acquire())).await;
+        if began.elapsed() > within / 3 {
+            self.is_late.store(true, Ordering::Relaxed);
+        }
+        turn.ok()?.ok()
+    }
+
+    /// The account for one request's body, which is empty at first.
+    pub fn body_memory(&self) -> BodyMemory {
+        BodyMemory::new(Arc::clone(&self.free_body_bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use tokio::sync::OwnedSemaphorePermit;
+    use tollbook_commands::command::UserId;
+
+    use super::*;
+
+    const ADMIT: Duration = Duration::from_secs(3);
+
+    fn with_calls(calls: usize) -> Capacity {
+        Capacity::new(&Limits {
+            calls,
+            ..Limits::default()
+        })
+    }
+
+    fn user(id: u64) -> Party {
+        Party::User(UserId(id))
+    }
+
+    fn call(node: &Capacity, id: u64, server: u8) -> Option<(OwnedSemaphorePermit, [Share; 2])> {
+        let slot = Arc::clone(&node.slots).try_acquire_owned().ok()?;
+        let of_user = node.share_of_user(user(id))?;
+        let of_server = node.share_of_server(ServerId([server; 16]))?;
+        Some((slot, [of_user, of_server]))
+    }
+
+    #[test]
+    fn one_user_can_use_all_slots_of_a_low_limit() {
+        for calls in [1, 100, UNRESERVED_CALLS] {
+            let node = with_calls(calls);
+            let held: Vec<_> = std::iter::from_fn(|| call(&node, 1, 1)).collect();
+            assert_eq!(held.len(), calls);
+        }
+    }
+
+    #[test]
+    fn a_busy_user_and_a_busy_server_leave_slots_to_others() {
+        let node = with_calls(10_000);
+        let of_one_user: Vec<_> = std::iter::from_fn(|| call(&node, 1, 1)).collect();
+        assert_eq!(of_one_user.len(), 8000);
+        assert!(call(&node, 1, 2).is_none());
+        let of_other_users: Vec<_> = (2..).map_while(|id| call(&node, id, 1)).collect();
+        assert_eq!(of_other_users.len(), 1000);
+        let of_second_server: Vec<_> = std::iter::from_fn(|| call(&node, 0, 2)).collect();
+        assert_eq!(of_second_server.len(), 59);
+        assert!(call(&node, 2, 3).is_some());
+        drop(of_one_user);
+        assert!(call(&node, 1, 1).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_overloaded_node_rejects_only_users_with_many_waiting_calls() {
+        for (calls, wait) in [(QUEUED_MAX / 2, Duration::ZERO), (1000, ADMIT / 2)] {
+            let node = with_calls(10_000);
+            let _other_turns = node.turns.try_acquire_many(511).unwrap();
+            let last_turn = node.turn(user(1), ADMIT).await.unwrap();
+            let spare_turns = node.spare_turns.try_acquire_many(64).unwrap();
+            let mut waiting = Vec::new();
+            for _ in 0..=calls {
+                let is_refused = node.share_of_user(user(1)).is_none();
+                assert_eq!(is_refused, waiting.len() == QUEUED_MAX / 2);
+                let mut turn = Box::pin(tokio::task::unconstrained(node.turn(user(1), ADMIT)));
+                assert!((&mut turn).now_or_never().is_none());
+                waiting.push(turn);
+            }
+            tokio::time::advance(wait).await;
+            drop(last_turn);
+            let _last_turn = waiting.remove(0).await.unwrap();
+            assert!(node.share_of_user(user(1)).is_none());
+            assert!(node.share_of_user(user(2)).is_some());
+            drop(spare_turns);
+            assert!(node.turn(user(2), Duration::ZERO).await.is_some());
+            assert!(node.turn(user(1), ADMIT).await.is_none());
+            drop(waiting);
+            assert!(node.share_of_user(user(1)).is_some());
+        }
+    }
+}

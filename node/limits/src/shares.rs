@@ -1,0 +1,60 @@
+//! Counts how much of a limit each user or server holds.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use tollbook_commands::command::{GrantId, ServerId, UserId};
+
+/// While places are scarce, a party may hold only this fraction of those that are free. However many
+/// busy parties there are, each therefore leaves most of the rest to others.
+const FREE_PLACES_DIVISOR: usize = 16;
+
+/// Whom a call is counted for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Party {
+    /// A user, with all their grants.
+    User(UserId),
+    /// A grant without an owner.
+    Grant(GrantId),
+    Server(ServerId),
+}
+
+/// Has an entry only for parties that hold a place. Clones share their counts.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Shares(Arc<Mutex<HashMap<Party, usize>>>);
+
+/// One place that is counted for a party until this is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Share(Shares, Party);
+
+impl Shares {
+    /// Whether the party may have another of `free` scarce places.
+    pub(crate) fn is_within_share(&self, party: Party, free: usize) -> bool {
+        self.held_by(party).saturating_mul(FREE_PLACES_DIVISOR) < free
+    }
+
+    pub(crate) fn held_by(&self, party: Party) -> usize {
+        self.0.lock().get(&party).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn count(&self, party: Party) -> Share {
+        *self.0.lock().entry(party).or_default() += 1;
+        Share(self.clone(), party)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        let Self(Shares(all), party) = self;
+        if let Entry::Occupied(mut held) = all.lock().entry(*party) {
+            *held.get_mut() -= 1;
+            if *held.get() == 0 {
+                held.remove();
+            }
+        }
+    }
+}
