@@ -134,7 +134,10 @@ pub struct Batch {
 
 /// The highest cluster version that this binary supports, which it reports in `NodeStart`. A state
 /// with a higher `version` has changes that this binary cannot follow.
-pub const MAX_CLUSTER_VERSION: u16 = 26;
+pub const MAX_CLUSTER_VERSION: u16 = 27;
+
+/// From this cluster version on, more calls can be in flight.
+pub const MORE_OPEN_CALLS: u16 = 27;
 
 /// From this cluster version on, the audit log's signing key can be replaced, and nodes can drop
 /// the records that the archive has.

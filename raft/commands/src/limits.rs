@@ -20,9 +20,11 @@ pub const BOOTS_PER_NODE: usize = 8;
 pub const BOOTS: usize = 1024;
 
 /// Open intents of one grant.
-pub const OPEN_PER_GRANT: usize = 4096;
+pub const OPEN_PER_GRANT: usize = 32_768;
 /// Open intents in all. It also bounds what one `NodeStart` closes.
-pub const OPEN: usize = 32_768;
+pub const OPEN: usize = 131_072;
+/// `OPEN_PER_GRANT` and `OPEN` in clusters before `MORE_OPEN_CALLS`.
+pub const FORMER_OPEN: (usize, usize) = (4096, 32_768);
 /// Calls that ended `unknown` or `detached` and may still get a late outcome; the oldest is
 /// forgotten first.
 pub const SETTLED: usize = 32_768;

@@ -22,8 +22,8 @@ use crate::audit::text;
 use crate::cluster::genesis::too_large;
 use crate::command::{
     CallId, Captured, Cause, Decision, Element, GrantId, Intent, IntentParts, IssuerProof, List,
-    LockId, Micros, NotCaptured, PlaintextArgument, PolicyDigest, RejectionCounts, Scope, ServerId,
-    Window,
+    LockId, MORE_OPEN_CALLS, Micros, NotCaptured, PlaintextArgument, PolicyDigest, RejectionCounts,
+    Scope, ServerId, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
@@ -326,10 +326,15 @@ impl State {
         tally: &PendingCharges<'_>,
     ) -> Option<Bound> {
         let over = |now: usize, more: usize, limit| now.saturating_add(more) > limit;
-        if over(self.open_count_of(grant), calls, limits::OPEN_PER_GRANT) {
-            Some(Bound::OpenPerGrant)
-        } else if over(self.open.len(), calls, limits::OPEN) {
-            Some(Bound::Open)
+        let (of_grant, in_all) = if self.version() >= MORE_OPEN_CALLS {
+            (limits::OPEN_PER_GRANT, limits::OPEN)
+        } else {
+            limits::FORMER_OPEN
+        };
+        if over(self.open_count_of(grant), calls, of_grant) {
+            Some(Bound::OpenPerGrant(of_grant))
+        } else if over(self.open.len(), calls, in_all) {
+            Some(Bound::Open(in_all))
         } else if over(self.counters.len(), tally.new_counters(), limits::COUNTERS) {
             Some(Bound::Counters)
         } else {
@@ -468,9 +473,8 @@ impl State {
         let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
         let policy = policy.map(PolicyName::of);
         let (keys, unnamed) = argument_keys(element);
-        let commitments = element.commitments.iter();
-        let commitments: Vec<_> = commitments.map(|(path, c)| (&**path, hex(c))).collect();
-        let commitments: Vec<_> = commitments.iter().map(|(path, c)| (*path, &**c)).collect();
+        let mut digits = String::new();
+        let commitments = commitment_texts(element, &mut digits);
         let clear = asked.clear.iter().filter(|of| of.call == element.call);
         let clear: Vec<(&str, &str)> = clear.map(|clear| (&*clear.path, &*clear.value)).collect();
         let session = text::hex_option(intent.session.as_ref());
@@ -587,13 +591,29 @@ impl State {
     }
 }
 
+/// Each commitment's path, and its hex digits, all of which are stored in `digits`.
+fn commitment_texts<'a>(element: &'a Element, digits: &'a mut String) -> Vec<(&'a str, &'a str)> {
+    digits.reserve(element.commitments.len().saturating_mul(64));
+    for (_, commitment) in &element.commitments {
+        audit::push_hex(digits, commitment);
+    }
+    let mut rest = digits.as_str();
+    let text_of = |(path, _): &'a (String, _)| {
+        let own;
+        (own, rest) = rest.split_at(64);
+        (path.as_str(), own)
+    };
+    element.commitments.iter().map(text_of).collect()
+}
+
 /// Returns the argument keys to record, and the number of keys that are left out.
 fn argument_keys(element: &Element) -> (Vec<&str>, u32) {
     let keys = element.argument_keys.iter().map(String::as_str);
     let keys = keys.filter(|key| key.len() <= limits::ARGUMENT_KEY_BYTES);
-    let keys: Vec<&str> = keys.take(limits::ARGUMENT_KEYS).collect();
-    let unnamed = element.argument_keys.len().saturating_sub(keys.len());
-    (keys, u32::try_from(unnamed).unwrap_or(u32::MAX))
+    let mut named = Vec::with_capacity(element.argument_keys.len());
+    named.extend(keys.take(limits::ARGUMENT_KEYS));
+    let unnamed = element.argument_keys.len().saturating_sub(named.len());
+    (named, u32::try_from(unnamed).unwrap_or(u32::MAX))
 }
 
 /// Checks the number and size of the argument values that are recorded as plaintext.

@@ -602,9 +602,13 @@ fn a_batch_reserves_for_all_its_elements_together() {
 }
 
 #[test]
-fn open_calls_of_a_grant_have_a_bound() {
-    let mut world = World::hourly(9);
-    let full = limits::OPEN_PER_GRANT;
+fn open_calls_of_a_grant_have_the_bound_of_the_cluster_version() {
+    use tollbook_state::command::MORE_OPEN_CALLS;
+    assert_open_calls_bounded(World::of_version(MORE_OPEN_CALLS - 1), 4096);
+    assert_open_calls_bounded(World::of_version(MORE_OPEN_CALLS), limits::OPEN_PER_GRANT);
+}
+
+fn assert_open_calls_bounded(mut world: World, full: usize) {
     let id = |n: usize| {
         let mut element = allow(0, vec![]);
         element.call.0[..2].copy_from_slice(&u16::try_from(n).unwrap().to_be_bytes());
@@ -625,7 +629,7 @@ fn open_calls_of_a_grant_have_a_bound() {
     let two = intent(vec![charged, id(full + 1)]);
     assert_eq!(
         world.one(Command::Intent(two)),
-        CommandResult::Full(Bound::OpenPerGrant)
+        CommandResult::Full(Bound::OpenPerGrant(full))
     );
     assert_eq!((world.records().len(), world.used()), (before, 0));
     let last = world.one(Command::Intent(intent(vec![id(full)])));
