@@ -34,6 +34,8 @@ use self::record::{Begin, LogOperation, WriteNumbers};
 /// No space is preallocated after a write of this size. The next such write would use it up, so
 /// every byte would be written twice.
 const LARGE_WRITE_BYTES: u64 = PREALLOCATE_BYTES / 4;
+/// A larger write buffer is freed. Several full entries fit.
+const KEPT_BUFFER_BYTES: u64 = 4 << 20;
 const IN_USE: &str = "log";
 /// The extension of a file that is being created. Earlier releases also used it for purged files.
 const SPARE: &str = "spare";
@@ -406,7 +408,7 @@ impl LogFilesState {
         self.end = end;
         self.numbers.number += 1;
         self.written = true;
-        if self.buffer.capacity() as u64 > 2 * PREALLOCATE_BYTES {
+        if self.buffer.capacity() as u64 > KEPT_BUFFER_BYTES {
             self.buffer = Vec::new();
         }
         Ok(())

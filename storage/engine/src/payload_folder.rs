@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, Write as _};
+use std::num::NonZero;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use rustix::fs::{Advice, fadvise};
 
 use tollbook_audit::layout::{parse_payload_name, payload_name};
 use tollbook_audit::payload::EXPIRED_FILE;
@@ -19,6 +21,9 @@ use crate::error::EngineError;
 use crate::payloads::{OwnWrites, PayloadNote, PayloadStamps, PayloadStore, unexplained};
 
 const CHECKED_FILE: &str = "checked";
+/// Synced payloads leave the page cache in steps of this size. The last step of a file stays,
+/// because the next write would have to read it again.
+const UNCACHE_BYTES: u64 = 2 << 20;
 
 /// The payload folder of a log directory.
 #[derive(Debug)]
@@ -195,13 +200,14 @@ impl PayloadStore for PayloadFolder {
         let mut unsynced = Vec::new();
         for (number, open) in &mut writing.open {
             if !std::mem::replace(&mut open.is_synced, true) {
-                unsynced.push((*number, Arc::clone(&open.file)));
+                unsynced.push((*number, Arc::clone(&open.file), open.bytes));
             }
         }
         drop(writing);
-        for (number, file) in unsynced {
+        for (number, file, bytes) in unsynced {
             wait_for_disk(|| file.sync_data())
                 .map_err(|source| failed("sync", &self.file(number))(source))?;
+            uncache(&file, bytes);
         }
         if has_new_names {
             self.sync_names()?;
@@ -280,6 +286,14 @@ impl PayloadStore for PayloadFolder {
         };
         replace().map_err(failed("write", &path))?;
         self.sync_names()
+    }
+}
+
+/// Payloads are rarely read again. Releasing their pages lets the next ones reuse that memory, where
+/// they would otherwise displace the cached audit log.
+fn uncache(file: &File, bytes: u64) {
+    if let length @ Some(_) = NonZero::new(bytes - bytes % UNCACHE_BYTES) {
+        fadvise(file, 0, length, Advice::DontNeed).unwrap_or_default();
     }
 }
 
