@@ -6,6 +6,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use postcard::ser_flavors::Flavor;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -66,8 +67,36 @@ pub fn encode_batch(batch: &Batch) -> Vec<u8> {
 /// Never: plain data of known length always encodes.
 #[must_use]
 pub fn encode_command(command: &Command) -> Vec<u8> {
-    postcard::to_extend(command, Vec::with_capacity(USUAL_COMMAND_BYTES))
+    let buffer = CommandBuffer(Vec::with_capacity(USUAL_COMMAND_BYTES));
+    postcard::serialize_with_flavor(command, buffer)
         .expect("plain data of known length always encodes")
+}
+
+/// Leaves room behind a large payload, so that the fields after it do not move it again.
+struct CommandBuffer(Vec<u8>);
+
+impl Flavor for CommandBuffer {
+    type Output = Vec<u8>;
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        if bytes.len() > USUAL_COMMAND_BYTES {
+            self.0
+                .reserve(bytes.len().saturating_add(USUAL_COMMAND_BYTES));
+        }
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<Vec<u8>> {
+        Ok(self.0)
+    }
 }
 
 /// The same bytes as `encode_batch`, from commands that are encoded already: a proposer encodes

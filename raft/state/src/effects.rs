@@ -368,10 +368,10 @@ pub enum Bound {
     JoinTokens,
     /// `limits::STARTS`, or no node id is left.
     Nodes,
-    /// `limits::OPEN`.
-    Open,
-    /// `limits::OPEN_PER_GRANT`.
-    OpenPerGrant,
+    /// `limits::OPEN`, or its value in this cluster version.
+    Open(usize),
+    /// `limits::OPEN_PER_GRANT`, or its value in this cluster version.
+    OpenPerGrant(usize),
     /// `limits::OWNER_LABELS`.
     OwnerLabels,
     /// Users with label counters: at most `limits::GRANTS`.
@@ -434,8 +434,8 @@ impl Bound {
             Self::Grants => (limits::GRANTS, "grants"),
             Self::JoinTokens => (limits::JOIN_TOKENS, "join tokens"),
             Self::Nodes => (limits::STARTS, "nodes"),
-            Self::Open => (limits::OPEN, "open calls"),
-            Self::OpenPerGrant => (limits::OPEN_PER_GRANT, "open calls of one grant"),
+            Self::Open(limit) => (limit, "open calls"),
+            Self::OpenPerGrant(limit) => (limit, "open calls of one grant"),
             Self::OwnerLabels => (limits::OWNER_LABELS, "labels of one owner"),
             Self::OwnersWithSums => (limits::GRANTS, "users with label counters"),
             Self::Changes => (limits::CHANGES, "changes pending two-person approval"),

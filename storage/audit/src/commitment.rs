@@ -2,8 +2,14 @@
 //! value that is disclosed later can be verified. Each commitment has its own key, called its
 //! *opening*, so disclosing one key reveals nothing about other commitments.
 
-/// BLAKE3 `derive_key` context of an opening.
-const OPENING_CONTEXT: &str = "tollbook 2026 commitment opening v1";
+use blake3::hazmat::HasherExt as _;
+
+/// The hash of an opening's BLAKE3 `derive_key` context, `tollbook 2026 commitment opening v1`.
+/// Every call has several openings, and hashing the context is half the work of each.
+const OPENING_CONTEXT_KEY: [u8; 32] = [
+    0x33, 0x9f, 0xc9, 0x38, 0xb7, 0x0f, 0xf3, 0x15, 0x7a, 0x74, 0xbe, 0xa1, 0xd6, 0xcb, 0xe9, 0x6a,
+    0x91, 0x45, 0xd6, 0x58, 0xf5, 0x29, 0xc4, 0xc8, 0x5c, 0xdd, 0x56, 0x7d, 0xef, 0xbc, 0x13, 0x04,
+];
 
 /// Path of all arguments together. A single argument's path is `args.<key>`.
 pub const ARGUMENTS: &str = "args";
@@ -41,9 +47,9 @@ impl Openings {
     /// The key of the commitment to one path. Its holder can verify a value, and also test guesses.
     #[must_use]
     pub fn of(&self, path: &str) -> [u8; 32] {
-        // Concatenate first: an incremental hasher has two kilobytes of state to initialise.
-        let material = [&self.salt, path.as_bytes()].concat();
-        blake3::derive_key(OPENING_CONTEXT, &material)
+        let mut hasher = blake3::Hasher::new_from_context_key(&OPENING_CONTEXT_KEY);
+        hasher.update(&self.salt).update(path.as_bytes());
+        *hasher.finalize().as_bytes()
     }
 }
 

@@ -96,7 +96,9 @@ pub struct VerifyOptions {
 }
 
 impl VerifyOptions {
-    fn threads(&self) -> usize {
+    /// The number of threads to use.
+    #[must_use]
+    pub fn threads(&self) -> usize {
         let of_machine = || thread::available_parallelism().ok();
         // Checks across frames run on one thread at a time, so more threads do not help.
         let most = self.jobs.or_else(of_machine).map_or(1, NonZero::get);

@@ -43,6 +43,8 @@ pub struct Frame {
     pub segment_offset: u64,
     /// Index of the Raft entry that it came from.
     pub log_index: u64,
+    /// The index and the root of each level-0 tile whose last record is in it.
+    pub tile_roots: Vec<(u64, [u8; 32])>,
 }
 
 /// A frame's header without its constants.

@@ -14,6 +14,7 @@ use crate::limits::{
 };
 use crate::note::Checkpoint;
 use crate::record::{Common, Micros, Record, RecordVersion, SealRecord};
+use crate::tile::TILE_HEIGHT;
 use crate::tree::{self, Tree};
 
 /// The version of the head's serialised form.
@@ -259,8 +260,11 @@ impl Head {
         }
         let segment_offset = self.segment.bytes;
         self.segment.bytes += length;
+        let mut tile_roots = Vec::new();
         for record in records {
-            self.tree.push(tree::leaf_hash(record));
+            let tile = self.size() >> TILE_HEIGHT;
+            let root = self.tree.push_subtree(0, tree::leaf_hash(record));
+            tile_roots.extend(root.map(|root| (tile, root)));
         }
         self.chain = hash;
         self.frame_no += 1;
@@ -274,6 +278,7 @@ impl Head {
             segment_first_index: self.segment.first_index,
             segment_offset,
             log_index: entry.log_index,
+            tile_roots,
         }
     }
 

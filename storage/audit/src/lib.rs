@@ -73,6 +73,13 @@ pub fn hex(bytes: &[u8]) -> String {
     base16ct::lower::encode_string(bytes)
 }
 
+/// Appends up to 32 bytes as [`hex`] writes them, without an allocation of their own.
+pub fn push_hex<const N: usize>(text: &mut String, bytes: &[u8; N]) {
+    const { assert!(N <= 32) }
+    let mut digits = [0; 64];
+    text.push_str(base16ct::lower::encode_str(bytes, &mut digits).unwrap_or_default());
+}
+
 /// Decodes hex digits of either case.
 #[must_use]
 pub fn unhex_all(text: &str) -> Option<Vec<u8>> {

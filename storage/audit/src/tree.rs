@@ -5,6 +5,8 @@ use alloc::vec::Vec;
 
 use sha2::{Digest, Sha256};
 
+use crate::tile::TILE_HEIGHT;
+
 /// A SHA-256 hash.
 pub type Hash = [u8; 32];
 
@@ -70,16 +72,21 @@ impl Tree {
         self.push_subtree(0, leaf);
     }
 
-    /// Appends `2^height` leaves by their root. The size must be a multiple of that number.
-    pub(crate) fn push_subtree(&mut self, height: u32, root: Hash) {
-        let mut hash = root;
-        for _ in 0..(self.size >> height).trailing_ones() {
+    /// Appends `2^height` leaves by their root. The size must be a multiple of that number. Returns
+    /// the root of the level-0 tile that they complete, if any.
+    pub(crate) fn push_subtree(&mut self, height: u32, root: Hash) -> Option<Hash> {
+        let (mut hash, mut tile) = (root, None);
+        for merged in 1..=(self.size >> height).trailing_ones() {
             if let Some(left) = self.peaks.pop() {
                 hash = node_hash(&left, &hash);
+            }
+            if height + merged == TILE_HEIGHT {
+                tile = Some(hash);
             }
         }
         self.peaks.push(hash);
         self.size += 1 << height;
+        tile
     }
 
     /// The root over all leaves. The empty tree's root is the hash of the empty string.

@@ -1,5 +1,7 @@
 //! The placement of encrypted payloads in their files.
 
+use alloc::vec::Vec;
+
 use serde::{Deserialize, Serialize};
 
 use tollbook_audit::limits::{PAYLOAD_BYTES_MAX, PAYLOAD_FILE_BYTES_MAX, PAYLOAD_FILE_SPAN_US_MAX};
@@ -66,7 +68,8 @@ impl State {
         match entry.payloads.last_mut() {
             Some(write) if write.file == file => write.bytes.extend_from_slice(ciphertext),
             Some(_) | None => {
-                let bytes = ciphertext.clone();
+                let mut bytes = Vec::with_capacity(entry.batch_bytes);
+                bytes.extend_from_slice(ciphertext);
                 entry.payloads.push(PayloadWrite { file, at, bytes });
                 entry.touch(Row::PayloadFile);
             }

@@ -3,12 +3,12 @@
 use alloc::string::String;
 
 use crate::command::{CallId, GrantId, JoinTokenId, ServerId, SignInId, id_text};
-use tollbook_audit::hex;
+use tollbook_audit::{hex, push_hex};
 
 /// A UUID in its hyphenated form.
 pub(crate) fn uuid(bytes: &[u8; 16]) -> String {
-    let mut text = hex(bytes);
-    text.reserve_exact(4);
+    let mut text = String::with_capacity(36);
+    push_hex(&mut text, bytes);
     for at in [20, 16, 12, 8] {
         text.insert(at, '-');
     }

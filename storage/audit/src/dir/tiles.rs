@@ -201,7 +201,8 @@ pub struct TileWriter {
     /// For each level, the index and the hashes of the tile that is being filled.
     levels: Vec<(u64, Vec<Hash>)>,
     size: u64,
-    records: Records,
+    /// Reads the record after the first `size`. It is opened when it is needed.
+    records: Option<Records>,
 }
 
 impl TileWriter {
@@ -220,7 +221,7 @@ impl TileWriter {
             log,
             levels,
             size,
-            records: Records::open(dir, size)?,
+            records: None,
         })
     }
 
@@ -235,7 +236,7 @@ impl TileWriter {
             log: log_dir(dir),
             levels: levels.collect(),
             size,
-            records: Records::open(dir, size)?,
+            records: None,
         };
         writer.write_parts(0)?;
         Ok(writer)
@@ -252,7 +253,11 @@ impl TileWriter {
     pub fn extend(&mut self, size: u64, most: u64) -> Result<(), RecordsError> {
         let until = size.min(self.size.saturating_add(most));
         while self.size < until {
-            let Some(record) = self.records.next() else {
+            let records = match &mut self.records {
+                Some(records) => records,
+                none => none.insert(Records::open(&self.log, self.size).map_err(RecordsError::Io)?),
+            };
+            let Some(record) = records.next() else {
                 // The record has not been written or received yet.
                 break;
             };
@@ -260,14 +265,34 @@ impl TileWriter {
             if index != self.size {
                 return Err(RecordsError::Order { record: self.size });
             }
-            self.push(leaf_hash(&record)).map_err(RecordsError::Io)?;
+            self.push(0, leaf_hash(&record)).map_err(RecordsError::Io)?;
+            self.size += 1;
         }
         self.write_parts(1).map_err(RecordsError::Io)
     }
 
-    fn push(&mut self, leaf: Hash) -> io::Result<()> {
-        let mut hash = leaf;
-        for level in 0.. {
+    /// Adds whole level-0 tiles up to `size` without reading their records, as long as `root_of`
+    /// knows the root for a tile's index. The next [`Self::extend`] writes the partial tiles.
+    pub fn extend_by_roots(
+        &mut self,
+        size: u64,
+        root_of: impl Fn(u64) -> Option<Hash>,
+    ) -> io::Result<()> {
+        for tile in self.size >> TILE_HEIGHT..size >> TILE_HEIGHT {
+            let Some(root) = root_of(tile) else { break };
+            let next = (tile + 1, Vec::new());
+            match self.levels.first_mut() {
+                Some(lowest) => *lowest = next,
+                None => self.levels.push(next),
+            }
+            (self.size, self.records) = ((tile + 1) << TILE_HEIGHT, None);
+            self.push(1, root)?;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, from: u32, mut hash: Hash) -> io::Result<()> {
+        for level in from.. {
             let at = usize::try_from(level).unwrap_or(usize::MAX);
             if at == self.levels.len() {
                 self.levels.push((0, Vec::with_capacity(TILE_HASHES)));
@@ -295,7 +320,6 @@ impl TileWriter {
             hashes.clear();
             *index += 1;
         }
-        self.size += 1;
         Ok(())
     }
 

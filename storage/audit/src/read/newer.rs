@@ -49,11 +49,13 @@ impl UnknownFieldState {
 /// The suffix of `names` that starts at `name`, if it is among them.
 fn from<'n>(mut names: &'n str, name: &str) -> Option<&'n str> {
     while !names.is_empty() {
-        let (first, rest) = names.split_once(' ').unwrap_or((names, ""));
+        // The names are too short for `split_once`, whose search takes long to set up.
+        let end = names.bytes().position(|byte| byte == b' ');
+        let (first, rest) = names.split_at(end.unwrap_or(names.len()));
         if first == name {
             return Some(names);
         }
-        names = rest;
+        names = rest.strip_prefix(' ').unwrap_or(rest);
     }
     None
 }

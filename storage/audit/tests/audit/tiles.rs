@@ -78,6 +78,29 @@ fn tiles_prove_a_logs_growth_without_most_of_its_segments() {
 }
 
 #[test]
+fn tiles_from_the_roots_in_frames_equal_those_from_the_records() {
+    let audit_log = long();
+    let size = audit_log.head.size();
+    let roots = audit_log.frames.iter().flat_map(|frame| &frame.tile_roots);
+    let roots: Vec<_> = roots.copied().collect();
+    assert_eq!(roots.len() as u64, size / 256);
+    let tile_with = |name: &str, is_known: fn(u64) -> bool| {
+        let folder = Folder::of(name, &audit_log);
+        let root_of = |tile| roots.iter().find(|it| it.0 == tile && is_known(tile));
+        let mut writer = TileWriter::open(&folder.root).unwrap();
+        while writer.size() < size {
+            let by_roots = writer.extend_by_roots(size, |tile| Some(root_of(tile)?.1));
+            by_roots.unwrap();
+            writer.extend(size, 100).unwrap();
+        }
+        fs::read(folder.root.join(format!("log/tile/1/000.p/{}", size / 256))).unwrap()
+    };
+    let from_records = tile_with("no-roots", |_| false);
+    assert_eq!(tile_with("all-roots", |_| true), from_records);
+    assert_eq!(tile_with("some-roots", |tile| tile % 2 == 1), from_records);
+}
+
+#[test]
 fn damaged_tiles_are_ignored_and_lost_tiles_are_rebuilt() {
     let audit_log = long();
     let folder = Folder::of("again", &audit_log);
