@@ -23,6 +23,7 @@ use crate::backfill::{self, Backfill, BackfillPeers, BackfillProgress};
 use crate::batch::{CommandQueue, Committing, Proposer};
 use crate::clocks;
 use crate::error::{CommitError, StartError};
+use crate::failover;
 use crate::fatal::{Fatal, FatalFailure};
 use crate::flusher;
 use crate::forward::LeaderRoute;
@@ -45,6 +46,7 @@ use crate::state::{Progress, SharedState, read_shared_state};
 use crate::state_machine::{ConsensusCore, StateMachine, StateMachineOutputs};
 use crate::stats::{StatCounters, Stats};
 use crate::stored_state::StoredState;
+use crate::tile_roots::RecentTileRoots;
 use crate::transport::{Channel, LinkError, PeerTransport};
 use crate::types::NodeId;
 use crate::waiters::Waiters;
@@ -64,6 +66,7 @@ pub struct Cluster {
     counters: Arc<StatCounters>,
     old: SegmentPruner,
     payloads: Payloads,
+    tile_roots: RecentTileRoots,
     thread: Handle,
     stop: CancellationToken,
     ended: watch::Receiver<bool>,
@@ -110,12 +113,15 @@ impl Cluster {
         let (started, start) = tokio::sync::oneshot::channel();
         let (ended_sender, ended) = watch::channel(false);
         let raft = move || {
-            let runtime = match crate::workers::consensus_runtime() {
-                Ok(runtime) => runtime,
-                Err(source) => return drop(started.send(Err(StartError::Thread { source }))),
+            use crate::workers::{consensus_runtime, storage_runtime};
+            let (runtime, storage) = match (consensus_runtime(), storage_runtime()) {
+                (Ok(runtime), Ok(storage)) => (runtime, storage),
+                (Err(source), _) | (_, Err(source)) => {
+                    return drop(started.send(Err(StartError::Thread { source })));
+                }
             };
+            let mut workers = Workers::on_threads(storage.handle().clone());
             let node = runtime.spawn(async move {
-                let mut workers = Workers::on_threads();
                 let refused = match launch(options, engine, &mut workers, ended).await {
                     Ok((cluster, node)) => {
                         drop(started.send(Ok(cluster)));
@@ -130,7 +136,7 @@ impl Cluster {
             let (workers, refused) =
                 finished.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
             // Tasks hold the engine until their runtime is dropped, and threads until they exit.
-            drop(runtime);
+            drop((runtime, storage));
             workers.join();
             if let Some((started, error)) = refused {
                 drop(started.send(Err(error)));
@@ -213,6 +219,12 @@ impl Cluster {
     #[must_use]
     pub const fn payloads(&self) -> &Payloads {
         &self.payloads
+    }
+
+    /// The roots of the tiles that this process has completed last.
+    #[must_use]
+    pub const fn tile_roots(&self) -> &RecentTileRoots {
+        &self.tile_roots
     }
 
     /// The runtime of the consensus thread. Committing is cheapest there, because it needs no
@@ -324,6 +336,7 @@ struct ClusterShared<E> {
     waiters: Waiters,
     away: Offloader,
     held: RetainedEntries,
+    tile_roots: RecentTileRoots,
 }
 
 /// The watch channels and handles that a node's parts expose.
@@ -349,6 +362,7 @@ async fn launch<E: Engine>(
         waiters: Waiters::new(options.node, options.boot),
         away: workers.away(),
         held: RetainedEntries::default(),
+        tile_roots: RecentTileRoots::default(),
     };
     let me = this_node(&options);
     let transport = Arc::clone(&options.transport);
@@ -370,6 +384,8 @@ async fn launch<E: Engine>(
     tasks.spawn(purger.run(feeds.flushed));
     let stop = CancellationToken::new();
     tasks.spawn(clocks::watch(raft.clone(), peers.clone(), stop.clone()));
+    let failover = failover::watch(raft.clone(), peers.clone(), options.timing);
+    tasks.spawn(stop.clone().run_until_cancelled_owned(failover));
     let repair = PayloadRepair::new(&shared.engine, &state, &feeds.payloads);
     start_filling(&feeds.backfill, repair, &stop, &shared.fatal, workers)?;
     let (queue, queued) = CommandQueue::new(Arc::clone(&shared.counters));
@@ -395,6 +411,7 @@ async fn launch<E: Engine>(
         counters: shared.counters,
         old: SegmentPruner::new(&shared.engine, &shared.fatal),
         payloads: feeds.payloads,
+        tile_roots: shared.tile_roots,
         thread: Handle::current(),
         stop: stop.clone(),
         ended,
@@ -471,6 +488,7 @@ async fn start_parts<E: Engine>(
         changes: changes_sender,
         wanted: wanted_sender,
         on_frames: options.on_frames.clone(),
+        tile_roots: shared.tile_roots.clone(),
         replay: options.replay,
         away: shared.away.clone(),
         held: shared.held.clone(),
@@ -497,7 +515,8 @@ async fn start_parts<E: Engine>(
 
     let tasks = workers.tasks();
     let snapshots = machine.installed_snapshots();
-    let (raft, backfill) = start_raft(options, peers, shared, tasks, log, machine).await?;
+    let started = Box::pin(start_raft(options, peers, shared, tasks, log, machine));
+    let (raft, backfill) = started.await?;
     let check = recovery::PostReplayCheck {
         engine: Arc::clone(engine),
         state: Arc::clone(&state),
@@ -533,7 +552,7 @@ fn start_log<E: Engine>(
     let counters = Arc::clone(&shared.counters);
     let (flusher, syncing) = flusher::start(Arc::clone(&engine), fatal.clone(), counters);
     workers.run("raft-sync", &fatal, syncing)?;
-    Ok(LogStore::new(engine, flusher, fatal))
+    Ok(LogStore::new(engine, flusher, shared.away.clone(), fatal))
 }
 
 /// Starts openraft and serves peers. Bootstraps the cluster if the data directory is new, and a

@@ -4,6 +4,7 @@
 //! This is the only user of openraft and of the peer transport. The types of openraft do not leave
 //! this crate: `codec` encodes what goes to disk, and callers see only [`Cluster`].
 
+mod apply_entry;
 pub mod backfill;
 mod batch;
 mod certs;
@@ -13,6 +14,7 @@ mod cluster;
 mod codec;
 mod cosign;
 mod error;
+mod failover;
 mod fatal;
 mod flusher;
 mod force_recovery;
@@ -43,6 +45,7 @@ mod stats;
 mod stored_state;
 #[cfg(test)]
 mod tests;
+mod tile_roots;
 mod transport;
 mod types;
 mod waiters;
@@ -80,6 +83,7 @@ pub use self::runtime::seed_rng;
 pub use self::state::Progress;
 pub use self::stats::{MICROS_BUCKETS, Stats};
 pub use self::stored_state::{StateImage, StoredState};
+pub use self::tile_roots::RecentTileRoots;
 pub use self::transport::{
     Addressee, CHANNEL_MESSAGES, Channel, LinkError, NoPeers, PeerMessageHandler, PeerTransport,
     Urgency,
@@ -91,8 +95,9 @@ pub use self::wire::{ChangeError, MemberChange};
 pub mod limits {
     use std::time::Duration;
 
-    /// Commands waiting to be batched. Further commands are rejected.
-    pub const QUEUED_COMMANDS_LIMIT: usize = 16_384;
+    /// Commands waiting to be batched. Further commands are rejected. All calls in flight can end
+    /// at once, and each then has an outcome to record.
+    pub const QUEUED_COMMANDS_LIMIT: usize = 65_536;
     /// Total bytes of queued large commands, such as those with payloads. More are rejected.
     pub const QUEUED_BYTES_LIMIT: usize = 512 << 20;
     /// A command up to this size does not count as large, so large ones never displace it.
@@ -100,7 +105,7 @@ pub mod limits {
     /// Commands in one entry.
     pub const BATCH_COMMANDS_LIMIT: usize = tollbook_state::limits::BATCH_COMMANDS;
     /// Bytes of commands in one entry. A larger command gets an entry of its own.
-    pub const BATCH_BYTES_LIMIT: usize = 320 * 1024;
+    pub const BATCH_BYTES_LIMIT: usize = 1 << 20;
     /// Bytes of one command: a policy and its tables.
     pub const COMMAND_BYTES_LIMIT: usize = 32 << 20;
     /// Full batches that a node may have in flight; a partial batch is only proposed alone. Must
@@ -124,6 +129,12 @@ pub mod limits {
     pub const SNAPSHOT_BYTES_PER_SECOND: u64 = 32 << 20;
     /// Bytes of a whole snapshot.
     pub const SNAPSHOT_BYTES_LIMIT: u64 = 4 << 30;
+
+    /// An entry of this size is applied on a storage thread. For a smaller one, handing it over
+    /// costs more than it saves.
+    pub const OFFLOADED_APPLY_BYTES: usize = 8 << 10;
+    /// Entries of this size are written to the Raft log on a storage thread.
+    pub const OFFLOADED_APPEND_BYTES: usize = 64 << 10;
 
     /// Writes that wait for one sync.
     pub const FLUSH_REQUESTS_LIMIT: usize = 1024;

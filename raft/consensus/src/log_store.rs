@@ -25,8 +25,9 @@ use tollbook_storage::{Engine, EngineError, MetaKey};
 use crate::codec::{self, StoredBytesError};
 use crate::fatal::{Fatal, FatalFailure};
 use crate::flusher::{self, FlushRequest, Flusher};
-use crate::limits::{READ_BYTES_LIMIT, TAIL_BYTES_LIMIT};
+use crate::limits::{OFFLOADED_APPEND_BYTES, READ_BYTES_LIMIT, TAIL_BYTES_LIMIT};
 use crate::types::{LogEntry, LogId, TypeConfig, Vote};
+use crate::workers::Offloader;
 
 /// Minimum interval between writes of the committed log ID.
 const MARK_COMMITTED_EVERY: Duration = Duration::from_secs(1);
@@ -35,6 +36,7 @@ const MARK_COMMITTED_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct LogStore<E> {
     log: LogReader<E>,
     flusher: Flusher,
+    away: Offloader,
     /// The committed log ID, and when it was last written.
     committed: Option<(Option<LogId>, Instant)>,
 }
@@ -59,7 +61,7 @@ struct LogTail {
 }
 
 impl<E: Engine> LogStore<E> {
-    pub(crate) fn new(engine: Arc<E>, flusher: Flusher, fatal: Fatal) -> Self {
+    pub(crate) fn new(engine: Arc<E>, flusher: Flusher, away: Offloader, fatal: Fatal) -> Self {
         let shared = LogShared {
             engine,
             fatal,
@@ -70,19 +72,28 @@ impl<E: Engine> LogStore<E> {
                 shared: Arc::new(shared),
             },
             flusher,
+            away,
             committed: None,
         }
     }
+}
 
+impl<E: Engine> LogShared<E> {
     /// Performs a write. Any error is fatal to the node.
     fn write(&self, write: impl FnOnce(&E) -> Result<(), EngineError>) -> io::Result<()> {
-        let LogShared {
-            engine,
-            fatal,
-            tail: _,
-        } = &*self.log.shared;
-        fatal.check()?;
-        write(engine).map_err(|error| fatal.fail(error))
+        self.fatal.check()?;
+        write(&self.engine).map_err(|error| self.fatal.fail(error))
+    }
+
+    fn append(&self, entries: Vec<LogEntry>) -> io::Result<()> {
+        let rows: Vec<Bytes> = entries.iter().map(codec::encode_entry).collect();
+        let first = entries.first().map_or(0, RaftEntry::index);
+        self.write(|engine| engine.append_log(first, &rows))?;
+        let mut tail = self.tail.lock();
+        for (entry, row) in entries.into_iter().zip(&rows) {
+            tail.push(entry, row.len());
+        }
+        Ok(())
     }
 }
 
@@ -291,7 +302,9 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let row = codec::encode_vote(vote);
-        self.write(|engine| engine.put_meta(MetaKey::Vote, &row))?;
+        self.log
+            .shared
+            .write(|engine| engine.put_meta(MetaKey::Vote, &row))?;
         // A crash here may lose the vote, but no peer has been told of it.
         let (done, synced) = oneshot::channel();
         self.flusher.flush(FlushRequest::Vote { done }).await?;
@@ -310,7 +323,9 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
         }
         self.committed = Some((committed, now));
         let row = codec::encode_log_id(committed.as_ref());
-        self.write(|engine| engine.put_meta(MetaKey::Committed, &row))
+        self.log
+            .shared
+            .write(|engine| engine.put_meta(MetaKey::Committed, &row))
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
@@ -330,16 +345,13 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<LogEntry> = entries.into_iter().collect();
-        let rows: Vec<Bytes> = entries.iter().map(codec::encode_entry).collect();
-        let first = entries.first().map_or(0, |entry| entry.index());
-        let last = entries.last().map_or(0, |entry| entry.index());
-        self.write(|engine| engine.append_log(first, &rows))?;
-        {
-            let mut tail = self.log.tail();
-            for (entry, row) in entries.into_iter().zip(&rows) {
-                tail.push(entry, row.len());
-            }
-        }
+        let last = entries.last().map_or(0, RaftEntry::index);
+        let bytes: usize = entries.iter().map(codec::payload_bytes).sum();
+        let shared = Arc::clone(&self.log.shared);
+        let append = move || shared.append(entries);
+        let appended = self.away.run_if(bytes >= OFFLOADED_APPEND_BYTES, append);
+        let panicked = || Err(self.log.failed(FatalFailure::Core));
+        appended.await.unwrap_or_else(panicked)?;
         // A crash here may lose the entries, but they have not been acknowledged yet.
         self.flusher
             .flush(FlushRequest::Append {
@@ -352,7 +364,7 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.map_or(0, |last| last.index + 1);
         self.log.tail().truncate(from);
-        self.write(|engine| engine.truncate_log(from))
+        self.log.shared.write(|engine| engine.truncate_log(from))
     }
 
     /// The state and the audit log no longer need these entries: `LogPurger` requests purges only
@@ -360,7 +372,9 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let row = codec::encode_log_id(Some(&log_id));
         self.log.tail().purge(log_id.index);
-        self.write(|engine| engine.purge_log(log_id.index, &row))
+        self.log
+            .shared
+            .write(|engine| engine.purge_log(log_id.index, &row))
     }
 }
 

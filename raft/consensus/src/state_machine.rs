@@ -1,5 +1,5 @@
-//! Applies Raft entries: updates the state, appends to the audit log, writes the database, then
-//! notifies waiters. Normal operation and recovery use the same path.
+//! openraft's state machine: has each entry applied, notifies its waiters, and builds and installs
+//! snapshots. Normal operation and recovery use the same path.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,19 +12,17 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use tollbook_audit::frame::Frame;
-use tollbook_state::codec::{CodecError, decode_place};
-use tollbook_state::command::{BatchId, MAX_CLUSTER_VERSION, Micros};
-use tollbook_state::{
-    Effects, EntryMeta, Member, MemberRole, Membership, Payload, Rejection, State,
-};
-use tollbook_storage::{Engine, FrameWriteResult, MetaKey, SegmentFrame};
+use tollbook_state::codec::decode_place;
+use tollbook_state::command::BatchId;
+use tollbook_state::{Effects, State};
+use tollbook_storage::Engine;
 
+use crate::apply_entry::EntryApplier;
 use crate::backfill::{self, head_place};
 use crate::codec::{self, AppliedMark};
 use crate::error::StartError;
 use crate::fatal::{Fatal, FatalFailure};
-use crate::limits::SYNC_SEGMENTS_BYTES;
+use crate::limits::{OFFLOADED_APPLY_BYTES, SYNC_SEGMENTS_BYTES};
 use crate::log_retention::RetainedEntries;
 use crate::options::{FlushPolicy, FrameHook};
 use crate::payloads::SnapshotCount;
@@ -33,11 +31,11 @@ use crate::snapshot::{
     Snapshot, SnapshotBuilder, SnapshotContent, StagedSnapshot, StateCopy, is_at,
 };
 use crate::state::{Progress, SharedState};
-use crate::stats::{StatCounters, add};
+use crate::stats::StatCounters;
 use crate::stored_state::memory_rows;
+use crate::tile_roots::RecentTileRoots;
 use crate::types::{
-    EntryApplied, EntryPayload, LogEntry, LogId, RaftMembership, SnapshotMeta, StoredMembership,
-    TypeConfig,
+    EntryApplied, EntryPayload, LogEntry, LogId, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::waiters::Waiters;
 use crate::workers::Offloader;
@@ -50,6 +48,7 @@ pub(crate) struct StateMachineOutputs {
     pub(crate) changes: watch::Sender<u64>,
     pub(crate) wanted: watch::Sender<PersistRequests>,
     pub(crate) on_frames: Option<FrameHook>,
+    pub(crate) tile_roots: RecentTileRoots,
     pub(crate) replay: FlushPolicy,
     pub(crate) away: Offloader,
     pub(crate) held: RetainedEntries,
@@ -66,8 +65,7 @@ pub(crate) struct StateMachine<E> {
     state: SharedState,
     /// The mark stored with the state. `None` before the first entry.
     mark: Option<AppliedMark>,
-    /// The cluster version that the data directory is stamped with.
-    version: u16,
+    applier: Arc<EntryApplier<E>>,
     /// Whether openraft has built or installed a snapshot.
     snapshot: bool,
     installed: SnapshotCount,
@@ -96,14 +94,19 @@ impl<E: Engine> StateMachine<E> {
         if let Some(mark) = &mark {
             outlets.counters.flushed(mark.applied.index);
         }
-        let version = state.version();
         let state = Arc::new(RwLock::new(state));
         let unflushed = Unflushed::default();
+        let applier = Arc::new(EntryApplier {
+            engine: Arc::clone(&engine),
+            state: Arc::clone(&state),
+            counters: Arc::clone(&outlets.counters),
+            fatal: outlets.fatal.clone(),
+        });
         Ok(Self {
             engine,
             state,
             mark,
-            version,
+            applier,
             snapshot: false,
             installed: SnapshotCount::default(),
             outlets,
@@ -119,104 +122,21 @@ impl<E: Engine> StateMachine<E> {
         Arc::clone(&self.installed)
     }
 
-    fn apply_entry(&mut self, entry: &LogEntry) -> io::Result<()> {
-        self.outlets.fatal.check()?;
-        let place = place_of(&entry.payload);
-        let index = entry.log_id.index;
-        let (effects, version) = self.change_state(entry, place);
-        self.reach(version, index)?;
-        if let Some(Rejection::Undecodable(CodecError::UnknownVersion { .. })) = effects.rejected {
-            return Err(self.failed(FatalFailure::Newer { index }));
-        }
-        // Payloads before their records, so that a reader of a record finds its payload.
-        let payload_bytes = self.write_payloads(&effects)?;
-        // Write the audit log before the database: a state must never be durable ahead of its
-        // frames.
-        let frame_bytes = payload_bytes + self.write_frames(&effects.frames)?;
-        // A crash here leaves frames ahead of the state. The replay compares them and finds them
-        // equal.
-        let mark = codec::encode_mark(self.advance(entry));
-        self.engine
-            .apply(index, &mark, &effects.writes)
-            .map_err(|error| self.failed(error))?;
-        // A crash before the next flush loses the entry's rows, which the replay restores.
-        self.count(entry, &effects, frame_bytes);
-        self.tell(entry, place, effects);
-        Ok(())
-    }
-
-    /// Applies the entry to the in-memory state. Returns its effects and the new cluster version.
-    fn change_state(&self, entry: &LogEntry, place: Option<BatchId>) -> (Effects, u16) {
-        let leader = node_number(entry.log_id.leader_id.node_id);
-        let node = place.map_or(leader, |place| place.node);
-        let LogId { leader_id, index } = entry.log_id;
-        let mut meta = EntryMeta {
-            term: leader_id.term,
-            log_index: index,
-            node,
-            stamp: None,
+    /// `None` after a panic, which would otherwise leave openraft and all waiting callers without a
+    /// response.
+    async fn apply_entry(&mut self, entry: LogEntry) -> Option<io::Result<()>> {
+        let (place, logged) = (place_of(&entry.payload), codec::payload_bytes(&entry));
+        let (index, mark) = (entry.log_id.index, codec::encode_mark(self.advance(&entry)));
+        let applier = Arc::clone(&self.applier);
+        let apply = move || applier.apply(&entry, place, &mark);
+        let away = &self.outlets.away;
+        let applied = away.run_if(logged >= OFFLOADED_APPLY_BYTES, apply).await?;
+        // Waiters are notified on this thread, where many of them run.
+        let notify = |(effects, frame_bytes)| {
+            self.count((index, logged), &effects, frame_bytes);
+            self.tell(index, place, effects);
         };
-        let mut state = self.state.write();
-        let effects = match &entry.payload {
-            EntryPayload::Blank => state.apply(meta, Payload::Blank),
-            EntryPayload::Normal(proposal) => {
-                meta.stamp = Some(Micros(proposal.stamp));
-                state.apply(meta, Payload::Batch(&proposal.batch))
-            }
-            EntryPayload::Membership(membership) => {
-                state.apply(meta, Payload::Membership(&members(membership)))
-            }
-        };
-        (effects, state.version())
-    }
-
-    /// Stamps the data directory with a cluster version before any data of that version is written,
-    /// so that older binaries refuse to open it. Fails if this binary does not support the version.
-    fn reach(&mut self, version: u16, index: u64) -> io::Result<()> {
-        if version <= self.version {
-            return Ok(());
-        }
-        if version > MAX_CLUSTER_VERSION {
-            return Err(self.failed(FatalFailure::Newer { index }));
-        }
-        let stamp = u32::from(version).to_be_bytes();
-        let stamped = self.engine.put_meta(MetaKey::Format, &stamp);
-        stamped
-            .and_then(|()| self.engine.sync())
-            .map_err(|error| self.failed(error))?;
-        self.version = version;
-        Ok(())
-    }
-
-    fn write_payloads(&self, effects: &Effects) -> io::Result<u64> {
-        let (store, mut bytes) = (self.engine.payloads(), 0);
-        for write in &effects.payloads {
-            let written = store.write(write.file, write.at, &write.bytes);
-            written.map_err(|error| self.failed(error))?;
-            // A crash here, or before the next sync, may lose them; the replay writes them again.
-            bytes += write.bytes.len() as u64;
-        }
-        Ok(bytes)
-    }
-
-    fn write_frames(&self, frames: &[Frame]) -> io::Result<u64> {
-        let mut written = 0;
-        for frame in frames {
-            let wrote = self.engine.append_frame(SegmentFrame {
-                segment: frame.segment_first_index,
-                offset: frame.segment_offset,
-                frame_no: frame.frame_no,
-                bytes: &frame.bytes,
-            });
-            match wrote.map_err(|error| self.failed(error))? {
-                FrameWriteResult::Compared => add(&self.outlets.counters.frames_compared, 1),
-                FrameWriteResult::Written => {
-                    add(&self.outlets.counters.frames_written, 1);
-                    written += frame.bytes.len() as u64;
-                }
-            }
-        }
-        Ok(written)
+        catch_unwind(AssertUnwindSafe(|| applied.map(notify))).ok()
     }
 
     fn advance(&mut self, entry: &LogEntry) -> &AppliedMark {
@@ -233,14 +153,9 @@ impl<E: Engine> StateMachine<E> {
     }
 
     /// Counts the entry's writes, and requests a flush, a sync or a seal when one is due.
-    fn count(&mut self, entry: &LogEntry, effects: &Effects, frame_bytes: u64) {
-        let index = entry.log_id.index;
+    fn count(&mut self, (index, logged): (u64, usize), effects: &Effects, frame_bytes: u64) {
         let rows = effects.writes.iter();
         let rows = rows.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
-        let logged = match &entry.payload {
-            EntryPayload::Normal(proposal) => proposal.batch.len(),
-            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-        };
         let unflushed = &mut self.unflushed;
         unflushed.bytes += (rows.sum::<usize>() + logged) as u64 + frame_bytes;
         unflushed.entries += 1;
@@ -265,7 +180,7 @@ impl<E: Engine> StateMachine<E> {
         }
     }
 
-    fn tell(&self, entry: &LogEntry, place: Option<BatchId>, effects: Effects) {
+    fn tell(&self, index: u64, place: Option<BatchId>, effects: Effects) {
         let StateMachineOutputs {
             waiters,
             progress,
@@ -274,8 +189,8 @@ impl<E: Engine> StateMachine<E> {
             counters,
             ..
         } = &self.outlets;
-        let index = entry.log_id.index;
         counters.applied(index);
+        self.outlets.tile_roots.add(&effects.frames);
         if let Some(on_frames) = on_frames
             && !effects.frames.is_empty()
         {
@@ -344,10 +259,9 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
     {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            // An uncaught panic would leave openraft and all waiting callers without a response.
-            let applied = catch_unwind(AssertUnwindSafe(|| self.apply_entry(&entry)));
             let index = entry.log_id.index;
-            applied.unwrap_or_else(|_| Err(self.failed(FatalFailure::Apply { index })))?;
+            let applied = self.apply_entry(entry).await;
+            applied.unwrap_or_else(|| Err(self.failed(FatalFailure::Apply { index })))?;
             // Respond after the receipts are delivered: the proposer stops waiting on this
             // response.
             if let Some(responder) = responder {
@@ -389,7 +303,8 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
                 "the start of the open segment was not received before the snapshot",
             ));
         }
-        self.reach(state.version(), mark.applied.index)?;
+        let versions = (self.state.read().version(), state.version());
+        self.applier.reach(versions, mark.applied.index)?;
         let (engine, away) = (Arc::clone(&self.engine), self.outlets.away.clone());
         let adopted = away.run(move || engine.adopt_state(ticket)).await;
         let adopted = adopted.ok_or_else(|| io::Error::other("the state was not replaced"))?;
@@ -456,30 +371,4 @@ fn place_of(payload: &EntryPayload) -> Option<BatchId> {
         EntryPayload::Normal(proposal) => decode_place(&proposal.batch).ok(),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     }
-}
-
-fn members(membership: &RaftMembership) -> Membership {
-    let voters: std::collections::BTreeSet<u64> = membership.voter_ids().collect();
-    let role = |id| {
-        if voters.contains(id) {
-            MemberRole::Voter
-        } else {
-            MemberRole::Learner
-        }
-    };
-    Membership {
-        nodes: membership
-            .nodes()
-            .map(|(id, peer)| Member {
-                node: node_number(*id),
-                role: role(id),
-                name: peer.name.clone(),
-                key: peer.verifier_key.clone(),
-            })
-            .collect(),
-    }
-}
-
-fn node_number(id: u64) -> u32 {
-    u32::try_from(id).expect("options give 32 bits, and the codec reads no more")
 }

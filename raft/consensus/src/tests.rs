@@ -58,6 +58,7 @@ pub(crate) fn stores<E: Engine>(engine: E) -> Stores<E> {
         changes: watch::channel(0).0,
         wanted: watch::channel(PersistRequests::default()).0,
         on_frames: None,
+        tile_roots: crate::RecentTileRoots::default(),
         replay: FlushPolicy::default(),
         away: Workers::as_tasks().away(),
         held: RetainedEntries::default(),
@@ -65,7 +66,8 @@ pub(crate) fn stores<E: Engine>(engine: E) -> Stores<E> {
         fatal: fatal.clone(),
     };
     let machine = StateMachine::open(Arc::clone(&engine), outlets).unwrap();
-    (LogStore::new(engine, flusher, fatal), machine)
+    let away = Workers::as_tasks().away();
+    (LogStore::new(engine, flusher, away, fatal), machine)
 }
 
 impl<E, G, F> StoreBuilder<TypeConfig, LogStore<E>, StateMachine<E>, G> for Build<G, F>

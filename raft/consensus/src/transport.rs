@@ -36,6 +36,11 @@ pub trait PeerTransport: Send + Sync + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Result<Channel, LinkError>>;
 
+    /// Whether the peer's host reports that nothing listens at its address. False if unknown.
+    fn is_port_closed(&self, _peer: Addressee) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     /// Closes all connections and stops listening. Waits briefly for peers to be notified.
     fn close(&self) -> BoxFuture<'static, ()>;
 }

@@ -15,7 +15,8 @@ use crate::fatal::{Fatal, FatalFailure};
 #[derive(Clone, Debug)]
 pub(crate) struct Offloader {
     tasks: TaskTracker,
-    threads: bool,
+    /// The runtime whose blocking threads do the work.
+    threads: Option<Handle>,
 }
 
 impl Offloader {
@@ -24,16 +25,28 @@ impl Offloader {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        if self.threads {
-            self.tasks.spawn_blocking(work).await.ok()
+        match &self.threads {
+            Some(threads) => self.tasks.spawn_blocking_on(work, threads).await.ok(),
+            None => Some(work()),
+        }
+    }
+
+    /// Like [`Self::run`] if `is_large`. Otherwise runs `work` on the calling thread.
+    pub(crate) async fn run_if<T: Send + 'static>(
+        &self,
+        is_large: bool,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        if is_large {
+            self.run(work).await
         } else {
-            Some(work())
+            catch_unwind(AssertUnwindSafe(work)).ok()
         }
     }
 
     /// Spawns a task that sometimes blocks. Shutdown waits for it.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        if self.threads {
+        if self.threads.is_some() {
             let runtime = Handle::current();
             drop(self.tasks.spawn_blocking(move || runtime.block_on(task)));
         } else {
@@ -46,6 +59,7 @@ impl Offloader {
 pub(crate) struct Workers {
     tasks: TaskTracker,
     threads: Option<Vec<thread::JoinHandle<()>>>,
+    storage: Option<Handle>,
 }
 
 impl Workers {
@@ -54,14 +68,16 @@ impl Workers {
         Self {
             tasks: TaskTracker::new(),
             threads: None,
+            storage: None,
         }
     }
 
     #[cfg(feature = "rocksdb")]
-    pub(crate) fn on_threads() -> Self {
+    pub(crate) fn on_threads(storage: Handle) -> Self {
         Self {
             tasks: TaskTracker::new(),
             threads: Some(Vec::new()),
+            storage: Some(storage),
         }
     }
 
@@ -69,7 +85,7 @@ impl Workers {
     pub(crate) fn away(&self) -> Offloader {
         Offloader {
             tasks: self.tasks.clone(),
-            threads: self.threads.is_some(),
+            threads: self.storage.clone(),
         }
     }
 
@@ -116,7 +132,7 @@ impl Workers {
     }
 }
 
-/// The runtime on which consensus, batching and the state machine run.
+/// The runtime on which consensus and batching run, and small entries are applied.
 ///
 /// It has one worker, which saves cross-thread wake-ups. It is of the multi-threaded kind so that
 /// another thread can take over while a task waits for the disk.
@@ -125,6 +141,14 @@ pub(crate) fn consensus_runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let mut builder = Builder::new_multi_thread();
     let builder = builder.worker_threads(1).thread_name("raft");
     builder.enable_all().build()
+}
+
+/// A runtime that only lends its blocking threads, so that profiles tell them from consensus.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn storage_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    Builder::new_current_thread()
+        .thread_name("raft-store")
+        .build()
 }
 
 pub(crate) fn spawn(

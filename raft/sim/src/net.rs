@@ -601,6 +601,15 @@ impl PeerTransport for SimTransport {
         })
     }
 
+    /// Half of the hosts report a dead process. So does a firewall that cuts a link by rejecting
+    /// packets, although the process is alive.
+    fn is_port_closed(&self, to: Addressee) -> BoxFuture<'static, bool> {
+        let fabric = self.net.fabric.lock();
+        let is_cut = fabric.cut.contains(&(self.node, to.node));
+        let is_dead = !fabric.listeners.contains_key(&to.node);
+        Box::pin(std::future::ready((is_cut || is_dead) && to.node % 2 == 1))
+    }
+
     fn close(&self) -> BoxFuture<'static, ()> {
         let net = self.net.clone();
         let node = self.node;

@@ -3,6 +3,7 @@
 //! the protocol and crash recovery; this module provides its files, its transport and its
 //! notifications.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use tokio_util::task::TaskTracker;
 use tollbook_audit::dir::{self, RecordsError, TileWriter};
 use tollbook_audit::head::Head;
 use tollbook_audit::note::VerifierKey;
+use tollbook_audit::tile::TILE_HEIGHT;
 use tollbook_audit::trust;
 use tollbook_raft::{ClusterView, CosignOptions, LinkError, NodeId, cosigner};
 use tollbook_state::command::{Command, EVIDENCE};
@@ -186,14 +188,16 @@ async fn write_tiles(audit_log: Arc<AuditLog>) {
     let mut signed = audit_log.signed.subscribe();
     let (mut tiles, mut reached) = (None, 0);
     loop {
-        let size = *signed.borrow_and_update();
+        // Only whole level-0 tiles change the tiles above them, which are the ones that are stored.
+        let size = *signed.borrow_and_update() >> TILE_HEIGHT << TILE_HEIGHT;
         // Skip this while the node's audit log has gaps.
         if audit_log.cluster.reach().borrow().whole {
             let log = audit_log.identity.dir.log();
             let pruned = audit_log
                 .cluster
                 .read(|state| state.local_boundary().cloned());
-            let extend = move || extend_tiles(tiles, &log, size, pruned);
+            let roots = audit_log.cluster.tile_roots().since(reached >> TILE_HEIGHT);
+            let extend = move || extend_tiles(tiles, &log, (size, &roots), pruned);
             let extended = if size.saturating_sub(reached) > TILES_BEHIND_MAX {
                 let extended = tokio::task::spawn_blocking(extend).await;
                 extended.map_err(io::Error::other)
@@ -230,11 +234,13 @@ async fn write_tiles(audit_log: Arc<AuditLog>) {
 fn extend_tiles(
     tiles: Option<TileWriter>,
     log: &Path,
-    size: u64,
+    (size, roots): (u64, &BTreeMap<u64, [u8; 32]>),
     pruned: Option<Pruned>,
 ) -> Result<TileWriter, RecordsError> {
     let open = || open_tiles(log, pruned);
     let mut tiles = tiles.map_or_else(open, Ok).map_err(RecordsError::Io)?;
+    let known = tiles.extend_by_roots(size, |tile| roots.get(&tile).copied());
+    known.map_err(RecordsError::Io)?;
     tiles.extend(size, TILED_AT_ONCE)?;
     Ok(tiles)
 }

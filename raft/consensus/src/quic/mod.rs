@@ -19,6 +19,7 @@
 //! A joining node uses another protocol on the same port, without a certificate (`join`). The wire
 //! format is in `docs/internals/peer-protocol.md`.
 
+mod closed_port;
 mod codes;
 mod frames;
 mod join;
@@ -304,6 +305,10 @@ impl PeerTransport for Quic {
     ) -> BoxFuture<'static, Result<Channel, LinkError>> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move { open(&shared, &to, urgency, within).await })
+    }
+
+    fn is_port_closed(&self, to: Addressee) -> BoxFuture<'static, bool> {
+        Box::pin(async move { closed_port::is_closed(&to.peer.peer_address).await })
     }
 
     fn close(&self) -> BoxFuture<'static, ()> {

@@ -1,0 +1,155 @@
+//! Applies one Raft entry: updates the state, and writes its payloads, frames and rows. This is
+//! where records are encoded and hashed, so a large entry is applied off the consensus thread.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use tollbook_audit::frame::Frame;
+use tollbook_state::codec::CodecError;
+use tollbook_state::command::{BatchId, MAX_CLUSTER_VERSION, Micros};
+use tollbook_state::{Effects, EntryMeta, Member, MemberRole, Membership, Payload, Rejection};
+use tollbook_storage::{Engine, FrameWriteResult, MetaKey, SegmentFrame};
+
+use crate::fatal::{Fatal, FatalFailure};
+use crate::state::SharedState;
+use crate::stats::{StatCounters, add};
+use crate::types::{EntryPayload, LogEntry, LogId, RaftMembership};
+
+/// The state and the storage that entries are applied to, one entry at a time.
+pub(crate) struct EntryApplier<E> {
+    pub(crate) engine: Arc<E>,
+    pub(crate) state: SharedState,
+    pub(crate) counters: Arc<StatCounters>,
+    pub(crate) fatal: Fatal,
+}
+
+impl<E: Engine> EntryApplier<E> {
+    /// `mark` is stored with the entry's rows. Returns the entry's effects, and the number of bytes
+    /// that were added to the audit log and its payloads.
+    pub(crate) fn apply(
+        &self,
+        entry: &LogEntry,
+        place: Option<BatchId>,
+        mark: &[u8],
+    ) -> io::Result<(Effects, u64)> {
+        self.fatal.check()?;
+        let index = entry.log_id.index;
+        let (effects, versions) = self.change_state(entry, place);
+        self.reach(versions, index)?;
+        if let Some(Rejection::Undecodable(CodecError::UnknownVersion { .. })) = effects.rejected {
+            return Err(self.fatal.fail(FatalFailure::Newer { index }));
+        }
+        // Payloads before their records, so that a reader of a record finds its payload.
+        let payload_bytes = self.write_payloads(&effects)?;
+        // Write the audit log before the database: a state must never be durable ahead of its
+        // frames.
+        let bytes = payload_bytes + self.write_frames(&effects.frames)?;
+        // A crash here leaves frames ahead of the state. The replay compares them and finds them
+        // equal.
+        let written = self.engine.apply(index, mark, &effects.writes);
+        written.map_err(|error| self.fatal.fail(error))?;
+        // A crash before the next flush loses the entry's rows, which the replay restores.
+        Ok((effects, bytes))
+    }
+
+    /// Applies the entry to the in-memory state. Returns its effects, and the cluster version before
+    /// and after it.
+    fn change_state(&self, entry: &LogEntry, place: Option<BatchId>) -> (Effects, (u16, u16)) {
+        let leader = node_number(entry.log_id.leader_id.node_id);
+        let node = place.map_or(leader, |place| place.node);
+        let LogId { leader_id, index } = entry.log_id;
+        let mut meta = EntryMeta {
+            term: leader_id.term,
+            log_index: index,
+            node,
+            stamp: None,
+        };
+        let mut state = self.state.write();
+        let before = state.version();
+        let effects = match &entry.payload {
+            EntryPayload::Blank => state.apply(meta, Payload::Blank),
+            EntryPayload::Normal(proposal) => {
+                meta.stamp = Some(Micros(proposal.stamp));
+                state.apply(meta, Payload::Batch(&proposal.batch))
+            }
+            EntryPayload::Membership(membership) => {
+                state.apply(meta, Payload::Membership(&members(membership)))
+            }
+        };
+        (effects, (before, state.version()))
+    }
+
+    /// Stamps the data directory with a new cluster version before any data of that version is
+    /// written, so that older binaries refuse to open it. Fails if this binary does not support it.
+    pub(crate) fn reach(&self, (before, version): (u16, u16), index: u64) -> io::Result<()> {
+        if version <= before {
+            return Ok(());
+        }
+        if version > MAX_CLUSTER_VERSION {
+            return Err(self.fatal.fail(FatalFailure::Newer { index }));
+        }
+        let stamp = u32::from(version).to_be_bytes();
+        let stamped = self.engine.put_meta(MetaKey::Format, &stamp);
+        stamped
+            .and_then(|()| self.engine.sync())
+            .map_err(|error| self.fatal.fail(error))
+    }
+
+    fn write_payloads(&self, effects: &Effects) -> io::Result<u64> {
+        let (store, mut bytes) = (self.engine.payloads(), 0);
+        for write in &effects.payloads {
+            let written = store.write(write.file, write.at, &write.bytes);
+            written.map_err(|error| self.fatal.fail(error))?;
+            // A crash here, or before the next sync, may lose them; the replay writes them again.
+            bytes += write.bytes.len() as u64;
+        }
+        Ok(bytes)
+    }
+
+    fn write_frames(&self, frames: &[Frame]) -> io::Result<u64> {
+        let mut written = 0;
+        for frame in frames {
+            let wrote = self.engine.append_frame(SegmentFrame {
+                segment: frame.segment_first_index,
+                offset: frame.segment_offset,
+                frame_no: frame.frame_no,
+                bytes: &frame.bytes,
+            });
+            match wrote.map_err(|error| self.fatal.fail(error))? {
+                FrameWriteResult::Compared => add(&self.counters.frames_compared, 1),
+                FrameWriteResult::Written => {
+                    add(&self.counters.frames_written, 1);
+                    written += frame.bytes.len() as u64;
+                }
+            }
+        }
+        Ok(written)
+    }
+}
+
+fn members(membership: &RaftMembership) -> Membership {
+    let voters: BTreeSet<u64> = membership.voter_ids().collect();
+    let role = |id| {
+        if voters.contains(id) {
+            MemberRole::Voter
+        } else {
+            MemberRole::Learner
+        }
+    };
+    Membership {
+        nodes: membership
+            .nodes()
+            .map(|(id, peer)| Member {
+                node: node_number(*id),
+                role: role(id),
+                name: peer.name.clone(),
+                key: peer.verifier_key.clone(),
+            })
+            .collect(),
+    }
+}
+
+fn node_number(id: u64) -> u32 {
+    u32::try_from(id).expect("options give 32 bits, and the codec reads no more")
+}
