@@ -166,6 +166,7 @@ all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and eve
 	$(PROGRAMS)/allocations
 	$(PROGRAMS)/calls
 	$(PROGRAMS)/recheck
+	$(PROGRAMS)/records storage/audit/tests/audit/golden/tools
 	$(PROGRAMS)/learn
 	$(PROGRAMS)/signing
 	$(PROGRAMS)/audit_log

@@ -1,6 +1,10 @@
 //! One view of a record of any kind, for searches, filters and tables.
 
+use std::cell::RefCell;
+
 use serde::Deserialize;
+use simd_json::Buffers;
+use simd_json::serde::from_slice_with_buffers;
 
 pub use crate::borrowed_text::BorrowedText;
 
@@ -50,4 +54,39 @@ pub struct RecordFields<'r> {
     pub count: Option<u64>,
     pub offered: Option<u64>,
     pub shown: Option<u64>,
+}
+
+impl<'r> RecordFields<'r> {
+    /// Reads a record of the gateway's own audit log with simd-json, which rewrites `copy`.
+    /// Verification and rechecks trust no record, and have strict readers of their own.
+    pub fn read(record: &'r [u8], copy: &'r mut Vec<u8>) -> Option<Self> {
+        thread_local! {
+            static BUFFERS: RefCell<Buffers> = RefCell::default();
+        }
+        record.clone_into(copy);
+        let fields = BUFFERS.with_borrow_mut(|buffers| from_slice_with_buffers(copy, buffers).ok());
+        // simd-json rejects some valid JSON, such as large numbers. A search must still find it.
+        fields.or_else(|| serde_json::from_slice(record).ok())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_is_read_whatever_its_other_fields_hold() {
+        for other in [
+            "1",
+            "1e999",
+            "123456789012345678901234567890",
+            r#""\ud83d""#,
+        ] {
+            let record = format!(r#"{{"k":"intent","other":{other},"t":7,"tool":"a\"\u00e9"}}"#);
+            let mut copy = Vec::new();
+            let fields = RecordFields::read(record.as_bytes(), &mut copy).expect(other);
+            assert_eq!((fields.t, fields.tool.as_deref()), (7, Some("a\"é")));
+        }
+        assert!(RecordFields::read(b"{\"k\":", &mut Vec::new()).is_none());
+    }
 }

@@ -244,8 +244,7 @@ fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<RecordBatch,
 /// Appends a record as a line, with `index` inserted before its own fields. Those stay byte for
 /// byte as they were hashed. A `seal` record already has an index.
 fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
-    let has_index =
-        serde_json::from_slice::<RecordFields<'_>>(record).is_ok_and(|f| &*f.k == "seal");
+    let has_index = RecordFields::read(record, &mut Vec::new()).is_some_and(|f| &*f.k == "seal");
     match record.strip_prefix(b"{") {
         Some(fields) if !has_index => {
             lines.extend_from_slice(format!("{{\"index\":{index},").as_bytes());
@@ -328,7 +327,8 @@ impl Filter {
     }
 
     fn wants(&self, record: &[u8]) -> bool {
-        let Ok(fields) = serde_json::from_slice::<RecordFields<'_>>(record) else {
+        let mut copy = Vec::new();
+        let Some(fields) = RecordFields::read(record, &mut copy) else {
             return false;
         };
         let is = |wanted: Option<&str>, found: Option<&str>| wanted.is_none() || wanted == found;

@@ -64,7 +64,7 @@ fn index_at(log: &LogFolder, time: u64) -> io::Result<Option<u64>> {
         return Ok(Some(archived.start));
     }
     let is_late = |bytes: &[u8]| {
-        serde_json::from_slice::<RecordFields<'_>>(bytes).is_ok_and(|fields| fields.t >= time)
+        RecordFields::read(bytes, &mut Vec::new()).is_some_and(|fields| fields.t >= time)
     };
     for record in Records::since(log, Micros(time))? {
         let (index, bytes) = record.map_err(io::Error::other)?;

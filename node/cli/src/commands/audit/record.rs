@@ -16,7 +16,8 @@ fn columns(index: &str, time: &str, kind: &str, details: &str) -> String {
 
 /// Formats the index, time, kind and distinguishing fields of a record.
 pub(super) fn row(line: &[u8]) -> String {
-    let Ok(record) = serde_json::from_slice::<RecordFields<'_>>(line) else {
+    let mut copy = Vec::new();
+    let Some(record) = RecordFields::read(line, &mut copy) else {
         // Possibly from a newer node. Print it verbatim rather than drop it.
         return String::from_utf8_lossy(line).into_owned();
     };
