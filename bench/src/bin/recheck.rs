@@ -1,5 +1,5 @@
 //! How fast `tollbook audit recheck` is: builds an honest export of many calls, and checks it on
-//! one thread in a process of its own, whose CPU time and memory are then counted alone.
+//! one thread and on all cores, each in a process whose CPU time and memory are counted alone.
 
 #![expect(
     clippy::print_stdout,
@@ -20,6 +20,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tollbook_audit::Micros;
 use tollbook_audit::dir::VerifyOptions;
 use tollbook_audit::record::Reservation;
+use tollbook_bench::measure::wall_ns;
 use tollbook_evidence::package::read_identities;
 use tollbook_evidence::recheck::{RecheckResult, recheck};
 
@@ -39,7 +40,7 @@ const TOOL: &str = r#"{"name": "refund", "inputSchema": {"type": "object", "requ
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["--check", dir] => check(Path::new(dir)),
+        ["--check", dir, threads] => check(Path::new(dir), threads.parse()?),
         [] => measure(1_000_000),
         [calls] => measure(calls.parse()?),
         _ => Err("usage: recheck [CALLS]".into()),
@@ -82,23 +83,25 @@ fn measure(calls: u64) -> Result<(), Box<dyn Error>> {
         "exporting {calls} calls of {GRANTS} grants, made in {seconds:.3} s of the log's time"
     );
     log.export(&dir.join("export"), None, &write_identity(&dir.join("key")));
-    let status = Command::new(env::current_exe()?)
-        .arg("--check")
-        .arg(dir)
-        .status()?;
-    status
-        .success()
-        .then_some(())
-        .ok_or_else(|| "the recheck failed".into())
+    for threads in [NonZero::<usize>::MIN, std::thread::available_parallelism()?] {
+        let mut check = Command::new(env::current_exe()?);
+        check.arg("--check").arg(dir).arg(threads.to_string());
+        if !check.status()?.success() {
+            return Err("the recheck failed".into());
+        }
+    }
+    Ok(())
 }
 
-fn check(dir: &Path) -> Result<(), Box<dyn Error>> {
+fn check(dir: &Path, threads: NonZero<usize>) -> Result<(), Box<dyn Error>> {
     let options = VerifyOptions {
-        jobs: NonZero::new(1),
+        jobs: Some(threads),
         ..VerifyOptions::default()
     };
+    let began = wall_ns();
     let key = read_identities(&dir.join("key"))?;
     let report = recheck(&dir.join("export"), &options, Some(&key), &mut |_| ())?;
+    let elapsed = (wall_ns() - began) as f64 / 1e9;
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let seconds = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
     if report.result() != RecheckResult::Enforced {
@@ -108,9 +111,9 @@ fn check(dir: &Path) -> Result<(), Box<dyn Error>> {
     let status = fs::read_to_string("/proc/self/status")?;
     let memory = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     println!(
-        "{calls} calls verified, decrypted and confirmed in {seconds:.2} s of CPU: \
-         {:.0} calls a second",
-        calls as f64 / seconds
+        "threads: {threads}; {calls} calls verified, decrypted and confirmed in {elapsed:.2} s, \
+         with {seconds:.2} s of CPU: {:.0} calls a second",
+        calls as f64 / elapsed
     );
     println!("peak memory: {}", memory.unwrap_or_default().trim());
     Ok(())

@@ -11,6 +11,7 @@ mod evaluate;
 mod inputs;
 mod labels;
 mod quotas;
+mod read_ahead;
 mod records;
 mod report;
 mod sets;
@@ -18,6 +19,7 @@ mod sources;
 
 use std::io;
 use std::path::Path;
+use std::thread::{self, Scope};
 
 use thiserror::Error;
 
@@ -28,6 +30,7 @@ use tollbook_audit::report::{Report, Strictness};
 
 use self::checker::CallChecker;
 use self::quotas::ResumedCalls;
+use self::read_ahead::{Items, read_ahead};
 pub use self::report::{
     RecheckReport, RecheckResult, RecheckTotals, UncheckedCalls, UncheckedReason, Violation,
     ViolationKind,
@@ -39,6 +42,9 @@ use crate::package::{Identities, PackageError, PayloadReader};
 
 /// Records between two reports of progress.
 const PROGRESS_EVERY: u64 = 1 << 16;
+
+/// A record with its index.
+type ReadRecord = io::Result<(u64, Vec<u8>)>;
 
 /// Why a recheck could not run to its end.
 #[derive(Debug, Error)]
@@ -73,21 +79,26 @@ pub fn recheck(
 ) -> Result<RecheckReport, RecheckError> {
     let verification = dir::verify(export, options);
     let payloads = CallPayloads::of_export(export, &verification, identities)?;
-    check(&export.into(), verification, payloads, tell)
+    check(
+        &export.into(),
+        verification,
+        (payloads, options.threads()),
+        tell,
+    )
 }
 
 /// Like [`recheck`], for a backup whose payloads `source` decrypts.
 pub fn recheck_backup(
     backup: &Path,
     options: &VerifyOptions,
-    source: &mut dyn PayloadSource,
+    source: &mut (dyn PayloadSource + Send),
     tell: &mut dyn FnMut(RecheckEvent<'_>),
 ) -> Result<RecheckReport, RecheckError> {
     let verification = dir::verify(backup, options);
     check(
         &backup.into(),
         verification,
-        CallPayloads::Backup(source),
+        (CallPayloads::Backup(source), options.threads()),
         tell,
     )
 }
@@ -100,7 +111,7 @@ pub fn summary(
 ) -> Result<Option<RecheckSummary>, RecheckError> {
     let export = &export.into();
     let payloads = CallPayloads::of_export(export, verification, identities)?;
-    let report = check(export, verification.clone(), payloads, &mut |_| {})?;
+    let report = check(export, verification.clone(), (payloads, 1), &mut |_| {})?;
     Ok(report.totals.as_ref().map(|totals| RecheckSummary {
         confirmed: totals.confirmed,
         violated: totals.violating,
@@ -111,7 +122,7 @@ pub fn summary(
 
 /// Where the arguments of calls come from.
 enum CallPayloads<'s> {
-    Backup(&'s mut dyn PayloadSource),
+    Backup(&'s mut (dyn PayloadSource + Send)),
     Export(Box<PayloadReader>),
     Missing,
 }
@@ -140,10 +151,11 @@ impl CallPayloads<'_> {
     }
 }
 
+/// Calls are checked in order, on this thread. Up to two further `threads` read and decrypt ahead.
 fn check(
     export: &LogFolder,
     verification: Report,
-    mut payloads: CallPayloads<'_>,
+    (mut payloads, threads): (CallPayloads<'_>, usize),
     tell: &mut dyn FnMut(RecheckEvent<'_>),
 ) -> Result<RecheckReport, RecheckError> {
     if verification.exit_code(Strictness::Lenient) != 0 {
@@ -154,18 +166,34 @@ fn check(
         });
     }
     let mut sets = SetSurvey::new(&verification);
-    let (history, resumed, records, intents) = first_pass(export, &verification, &mut sets)?;
+    let (history, resumed, records, intents) = thread::scope(|scope| {
+        let records = signed_records((threads > 1).then_some(scope), export, &verification)?;
+        first_pass(records, &verification, &mut sets)
+    })?;
     let mut checker = CallChecker::new(&history, resumed, sets, verification.partial.as_ref());
-    for (done, record) in (0..).zip(SignedRecords::open(export, &verification)?) {
-        let (index, record) = record?;
-        let payload = payloads.of(index, &record)?;
-        for violation in checker.record(index, &record, payload)? {
-            tell(RecheckEvent::Violation(&violation));
+    thread::scope(|scope| -> Result<(), RecheckError> {
+        let signed = signed_records((threads > 2).then_some(scope), export, &verification)?;
+        let with_payloads = signed.map(|record| -> Result<_, RecheckError> {
+            let (index, record) = record?;
+            Ok((index, payloads.of(index, &record)?, record))
+        });
+        let read = read_ahead((threads > 1).then_some(scope), with_payloads, |item| {
+            item.as_ref().map_or(0, |(_, payload, record)| {
+                let value = payload.as_ref().and_then(|line| line.value.as_ref());
+                record.len() + value.map_or(0, String::len)
+            })
+        });
+        for (done, item) in (0..).zip(read) {
+            let (index, payload, record) = item?;
+            for violation in checker.record(index, &record, payload)? {
+                tell(RecheckEvent::Violation(&violation));
+            }
+            if done > 0 && done % PROGRESS_EVERY == 0 {
+                tell(RecheckEvent::Progress(done * 100 / records));
+            }
         }
-        if done > 0 && done % PROGRESS_EVERY == 0 {
-            tell(RecheckEvent::Progress(done * 100 / records));
-        }
-    }
+        Ok(())
+    })?;
     let mut totals = checker.finish();
     if matches!(payloads, CallPayloads::Export(_))
         && let Some(calls) = totals.reasons.remove(&UncheckedReason::NotExported)
@@ -182,10 +210,21 @@ fn check(
     })
 }
 
+fn signed_records<'s>(
+    scope: Option<&'s Scope<'s, '_>>,
+    export: &LogFolder,
+    verification: &Report,
+) -> io::Result<Items<'s, ReadRecord>> {
+    let records = SignedRecords::open(export, verification)?;
+    Ok(read_ahead(scope, records, |item| {
+        item.as_ref().map_or(0, |(_, record)| record.len())
+    }))
+}
+
 /// Collects the data from later records that a call's check needs: the baseline after a prune, and
 /// whether the call is resumed. Also counts the signed records, and the intents among them.
 fn first_pass(
-    export: &LogFolder,
+    signed: impl Iterator<Item = ReadRecord>,
     verification: &Report,
     sets: &mut SetSurvey,
 ) -> Result<(History, ResumedCalls, u64, u64), RecheckError> {
@@ -194,7 +233,7 @@ fn first_pass(
         None => History::default(),
     };
     let (mut resumed, mut records, mut intents) = (ResumedCalls::default(), 0, 0);
-    for record in SignedRecords::open(export, verification)? {
+    for record in signed {
         let (index, record) = record?;
         history.add(index, &record)?;
         sets.note(index, &record)?;

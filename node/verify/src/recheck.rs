@@ -50,7 +50,7 @@ pub fn identities(file: Option<&Path>) -> Result<Option<Identities>, CommandFail
 pub fn run(
     args: &RecheckArgs,
     folder: &OpenedLog,
-    decrypted: Option<&mut dyn PayloadSource>,
+    decrypted: Option<&mut (dyn PayloadSource + Send)>,
     output: Output,
 ) -> Result<Exit, CommandFailure> {
     let identities = identities(args.identity.as_deref())?;
