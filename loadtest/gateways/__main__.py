@@ -21,6 +21,7 @@ from peers import PEERS
 from published import LISTS
 from report import draw_charts, print_results
 from results import FIGURE_NAMES, Results, read_results
+from scenarios import SCENARIOS
 from slow_disk import run_slow_disk
 from tollbook_kit import Failure
 from workloads import SATURATING, WORKLOADS
@@ -100,7 +101,7 @@ def compare(options: argparse.Namespace) -> None:
         comparison = Comparison(machine, builds, generator, results)
         for number, name in enumerate(workloads, start=1):
             progress(f"[{number}/{len(workloads)}, {time.monotonic() - start:.0f} s] {name}")
-            comparison.run(name)
+            (comparison.run_scenario if name in SCENARIOS else comparison.run)(name)
             results.save(options.json)
     progress(f"wrote {options.json} after {time.monotonic() - start:.0f} s")
     show(options)
@@ -165,7 +166,7 @@ def parser() -> argparse.ArgumentParser:
     add = command(compare, "measure the gateways in interleaved rounds, and print the table")
     add("--tollbook", action="append", metavar="[NAME=]PATH", help="a build; may be repeated")
     add("--generator", metavar="PATH", help="the build that runs `tollbook load` (the first)")
-    for flag, known in (("--workloads", list(WORKLOADS)), ("--gateways", ["tollbook", *PEERS])):
+    for flag, known in (("--workloads", [*WORKLOADS, *SCENARIOS]), ("--gateways", ["tollbook", *PEERS])):
         add(flag, type=names_among(known), default=known, help=f"default: {','.join(known)}")
     add("--rounds", type=count, default=5, help="default: %(default)s")
     add("--seconds", type=seconds, default=1.25, help="of one measurement (%(default)s)")

@@ -1,7 +1,7 @@
 """Compares the audit log with the calls that the upstream server received, by JSON-RPC ID.
 
 `storage/audit/FORMAT.md` defines the files. `tollbook audit verify` has already checked their form,
-so this module only searches them for four fields. That takes a few microseconds per call.
+so this module only searches them for a few fields. That takes a few microseconds per call.
 """
 
 import hashlib
@@ -18,12 +18,13 @@ RECORD = re.compile(rb'"k":"(intent|outcome)","call":"([^"]+)"')
 DECISION = re.compile(rb'"verdict":"(\w+)"')
 RPC_ID = re.compile(rb'"rpc_id":"(\w+)"')
 STATUS = re.compile(rb'"status":"(\w+)"')
+PAYLOAD = b'"payload":{'
 # `node/gate/src/call.rs` hashes an ID with this prefix.
 RPC_ID_PREFIX = b"tollbook json-rpc id v1\0"
 
 
-def records(log: Path) -> Iterator[tuple[bytes, bytes, bytes]]:
-    """Yields each intent's call, verdict and ID hash, and each outcome's call, status and b""."""
+def records(log: Path) -> Iterator[tuple[bytes, bytes, bytes, bool]]:
+    """Yields the call, the verdict or status, an intent's ID hash, and whether a payload is stored."""
     for segment in sorted((log / "seg").glob("*.tbs")):
         if not segment.stat().st_size:
             continue
@@ -37,19 +38,21 @@ def records(log: Path) -> Iterator[tuple[bytes, bytes, bytes]]:
                 rpc_id = RPC_ID.search(data, start, end) if is_intent else None
                 if not state or (is_intent and not rpc_id):
                     raise BenchmarkError(f"cannot read the audit record {data[start:end]!r}")
-                yield record[2], state[1], rpc_id[1] if rpc_id else b""
+                yield record[2], state[1], rpc_id[1] if rpc_id else b"", data.find(PAYLOAD, start, end) >= 0
 
 
-def reconcile(log: Path, calls: Path, successes: int, denials: int) -> str:
+def reconcile(log: Path, calls: Path, successes: int, denials: int, captures: bool) -> str:
     """Fails unless the audit log, the server's call log and the clients' counts agree."""
     pending: dict[bytes, bytes] = {}
     # Separate runs use the same IDs, so each ID is counted.
     recorded: Counter[bytes] = Counter()
     states: Counter[bytes] = Counter()
-    for call, state, rpc_id in records(log):
+    uncaptured = 0
+    for call, state, rpc_id, has_payload in records(log):
         states[state] += 1
         if state == b"allow":
             pending[call] = rpc_id
+            uncaptured += captures and not has_payload
         elif not rpc_id and call in pending:
             recorded[pending.pop(call)] += state != b"not_sent"
 
@@ -65,6 +68,7 @@ def reconcile(log: Path, calls: Path, successes: int, denials: int) -> str:
 
     problems = {
         "calls reached the server without an intent and an outcome": unrecorded,
+        "allowed calls have no stored arguments": uncaptured,
         "denied calls reached the server": leaked,
         "intents have no outcome": len(pending),
         "successful calls are missing from the server's log": successes - received,

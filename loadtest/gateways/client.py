@@ -23,6 +23,7 @@ class Response:
     body: str
     seconds: float
     session: str | None = None
+    retry_after: str | None = None
 
     @property
     def is_success(self) -> bool:
@@ -63,11 +64,11 @@ class Client:
         except (OSError, http.client.HTTPException) as error:
             self.connection.close()
             return Response(0, repr(error), time.monotonic() - start)
-        if response.status >= 400:
+        if response.status >= 400 and not response.getheader("Retry-After"):
             # A gateway may close the connection if it rejects a request without reading its body.
             self.connection.close()
-        session = response.getheader("Mcp-Session-Id")
-        return Response(response.status, text, time.monotonic() - start, session)
+        session, retry_after = map(response.getheader, ("Mcp-Session-Id", "Retry-After"))
+        return Response(response.status, text, time.monotonic() - start, session, retry_after)
 
     def call(self, denied: bool = False) -> Response:
         return self.send(self.endpoint.call_headers()[0], self.endpoint.call_body(denied=denied))

@@ -37,6 +37,7 @@ class Cluster(Gateway):
         # What clients have been told, to compare with the audit log.
         self.successes = 0
         self.denials = 0
+        self.captures = True
         self.processes = []
         variables = {}
         if workload.tls:
@@ -81,5 +82,5 @@ class Cluster(Gateway):
             node.verify()
         calls = self.upstream.stop()
         log = self.nodes[self.loaded].dir / "log"
-        summary = audit.reconcile(log, calls, self.successes, self.denials)
+        summary = audit.reconcile(log, calls, self.successes, self.denials, self.captures)
         progress(f"  audit log verified: {summary}")

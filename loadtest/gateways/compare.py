@@ -13,6 +13,7 @@ from monitoring import Monitoring
 from peers import PEERS, Gateway
 from published import add_published
 from results import FIGURE_NAMES, OWN_ENDPOINT, UNMONITORED, WITHOUT_CAPTURE, Cell, Results, Row
+from scenarios import SCENARIOS
 from tollbook_kit import Failure
 from workloads import SATURATING, WORKLOADS, Workload
 
@@ -54,6 +55,16 @@ class Comparison:
                 if isinstance(gateway, Cluster):
                     gateway.stop_and_verify()
 
+    def run_scenario(self, name: str) -> None:
+        scenario = SCENARIOS[name]
+        row = self.results.rows[name] = Row(scenario.title, list(scenario.figures))
+        for build, executable in self.builds.items():
+            row.cells[build] = Cell()
+            try:
+                row.cells[build].rounds.append(scenario.run(self.machine, executable))
+            except Unsupported as error:
+                exclude(row, build, error)
+
     def resolve(self, workload: Workload) -> Workload:
         """Fills in what depends on this machine or on earlier workloads."""
         if workload.nodes > 1:
@@ -87,6 +98,7 @@ class Comparison:
         if workload.compares_capture and self.builds:
             cluster = Cluster(stack, self.machine, workload, next(iter(self.builds.values())))
             cluster.command("audit", "capture", "none")
+            cluster.captures = False
             row.cells[WITHOUT_CAPTURE], gateways[WITHOUT_CAPTURE] = Cell(), cluster
         return gateways
 

@@ -4,9 +4,11 @@ import json
 import math
 import signal
 import time
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from client import Client, Probe
 from cluster import Cluster
@@ -33,6 +35,16 @@ class Run:
     failure: str | None
 
 
+def serial_threads(gateway: Gateway) -> dict[str, tuple[Process, str]]:
+    """The threads that handle one entry at a time, on the leader and on the follower without load."""
+    leader, follower = gateway.processes[::2]
+    return {
+        "leader_serial_us": (leader, "raft"),
+        "leader_storage_us": (leader, "raft-store"),
+        "follower_serial_us": (follower, "raft"),
+    }
+
+
 def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds: float) -> Run:
     endpoint = gateway.endpoint
     body = endpoint.call_body(workload.call_bytes)
@@ -54,26 +66,24 @@ def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds:
         command += map(str, requests)
         wrk = Process(stack, command, machine.load_cores(workload.nodes), folder / "wrk.log")
         watched = [wrk, gateway.upstream.process, *gateway.processes]
-        # The leader, and the follower without load.
-        serial = gateway.processes[::2] if workload.at_follower else []
+        serial = serial_threads(gateway) if workload.at_follower else {}
         samples = []
         for moment in window:
             machine.sleep_until(moment)
-            samples.append([process.thread_seconds("raft") for process in serial])
+            samples.append([process.thread_seconds(name) for process, name in serial.values()])
             samples[-1] += [process.cpu_seconds() for process in watched]
         wrk.stop(signal.SIGINT)
         _, found, result = wrk.log.read_text(errors="replace").partition("\nresult ")
         if not found:
             raise wrk.failure("printed no result")
-    *counts, p50, example = result.split(" ", 5)
+    *counts, p50, wrk_p50, example = result.split(" ", 6)
     successes, measured, failures, socket_errors = map(int, counts)
     if not measured:
         return Run({}, successes, f"no call succeeded in {seconds} s. {example}".strip())
     used = [(after - before) * 1e6 / measured for before, after in zip(*samples, strict=True)]
     wrk_us, upstream_us, *cpu_us = used[len(serial) :]
     figures = {"rate": measured / seconds, "wrk_cpu_us": wrk_us, "upstream_cpu_us": upstream_us}
-    if serial:
-        figures["leader_serial_us"], figures["follower_serial_us"] = used[:2]
+    figures |= {"wrk_p50_us": float(wrk_p50), **dict(zip(serial, used, strict=False))}
     if cpu_us:
         figures["cpu_us"] = sum(cpu_us)
     if len(cpu_us) > 1:
@@ -84,25 +94,40 @@ def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds:
     return Run(figures, successes, failure if failures or socket_errors else None)
 
 
-def fixed_rate(machine: Machine, gateway: Gateway, workload: Workload, seconds: float, generator: Path) -> Run:
-    """Latency counts from when each call was due."""
+def load_report(
+    machine: Machine,
+    gateway: Gateway,
+    workload: Workload,
+    generator: Sequence[str | Path],
+    seconds: float,
+    each_second: Callable[[], object] = lambda: None,
+) -> Any:
+    """Runs `tollbook load` at a fixed rate. `generator` is the program, followed by further flags."""
     endpoint = gateway.endpoint
     with ExitStack() as stack:
         folder = machine.folder(stack)
         token, report = folder / "token", folder / "report.json"
         token.touch(0o600)
         token.write_text(endpoint.token)
-        command = [str(generator), "load", "run", endpoint.url, "--token-file", str(token)]
+        command = [str(generator[0]), "load", "run", endpoint.url, "--token-file", str(token)]
         command += ["--tool", endpoint.tool, "--arguments", compact(ARGUMENTS)]
         command += ["--size", str(workload.call_bytes), "--revision", endpoint.revision]
         command += ["--rate", str(workload.rate), "--for", f"{round(seconds * 1000)}ms"]
-        command += ["--report", str(report)]
+        command += ["--report", str(report), *map(str, generator[1:])]
         process = Process(stack, command, machine.load_cores(), folder / "load.log", unprofiled())
-        machine.sleep_until(time.monotonic() + seconds)
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            machine.sleep_until(min(end, time.monotonic() + 1))
+            each_second()
         process.wait(GRACE_SECONDS)
         if not report.exists():
             raise process.failure("wrote no report")
-        document = json.loads(report.read_text())
+        return json.loads(report.read_text())
+
+
+def fixed_rate(machine: Machine, gateway: Gateway, workload: Workload, seconds: float, generator: Path) -> Run:
+    """Latency counts from when each call was due."""
+    document = load_report(machine, gateway, workload, [generator], seconds)
     measured = document["endpoints"][0]
     total = measured["total"]
     if total["right"] < total["calls"] or not total["right"]:

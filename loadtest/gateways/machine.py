@@ -90,6 +90,10 @@ class Process(tollbook_kit.Process):
         pages = int(Path(f"/proc/{self.child.pid}/statm").read_text().split()[1])
         return pages * resource.getpagesize() / 1e6
 
+    def peak_memory_mb(self) -> float:
+        status = Path(f"/proc/{self.child.pid}/status").read_text()
+        return int(status.partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
+
 
 @dataclass(frozen=True)
 class Machine:

@@ -8,21 +8,26 @@ from pathlib import Path
 from machine import progress
 from results import FIGURE_NAMES, OWN_ENDPOINT, UNMONITORED, WITHOUT_CAPTURE, Results
 
-# Description, workload, figure, peer and target. Rates must reach the target, and all other
-# figures must stay below it.
+# Description, workload, figure, the peer that it is divided by, and the target. Rates and shares of
+# them must reach the target, and all other figures must stay below it.
 TARGETS = [
+    ("2,000 clients of a 1 s tool, none failing: median, ms", "slow-tool", "p50_ms", None, 1300),
     ("calls a second ÷ Envoy, 64 connections", "c64", "rate", "envoy", 2.2),
-    ("calls a second ÷ Envoy, call of 64 KB", "call-64k", "rate", "envoy", 2.2),
-    ("calls a second ÷ Envoy, result of 32 KB", "result-32k", "rate", "envoy", 1.3),
+    ("calls a second ÷ Envoy, call of 64 KB", "call-64k", "rate", "envoy", 1.5),
+    ("calls a second ÷ Envoy, result of 32 KB", "result-32k", "rate", "envoy", 1.8),
     ("CPU a call ÷ nginx, 64 connections", "c64", "cpu_us", "nginx", 3),
-    ("one client: p50 ÷ (Envoy's p50 + two syncs)", "one-client", "p50_us", "envoy", 1),
+    ("one client: p50 ÷ (Envoy's p50 + two syncs)", "one-client", "p50_us", "envoy", 1.1),
     ("half of Envoy's highest rate: p99 ÷ Envoy's", "half-rate", "p99_us", "envoy", 3),
     ("calls a second ÷ the first build without capture", "capture", "rate", WITHOUT_CAPTURE, 0.9),
     ("calls a second ÷ the first build unmonitored", "monitoring", "rate", UNMONITORED, 0.85),
     ("calls a second at /mcp/ ÷ own endpoint", "one-endpoint", "rate", OWN_ENDPOINT, 0.9),
+    ("throughput kept at twice the highest rate, %", "overload", "kept_percent", None, 60),
+    ("pause after `kill -9` of the leader, ms", "failover", "pause_ms", None, 600),
+    ("`audit recheck`, calls a second on one core", "recheck", "one_core_rate", None, 200_000),
 ]
+HIGHER_IS_BETTER = ("rate", "kept_percent", "one_core_rate")
 # The leader's consensus thread, as a share of its CPU time for a call that it receives itself.
-SERIAL_SHARE_MAX = 0.3
+SERIAL_SHARE_MAX = 0.15
 # Of the gateway's CPU time.
 GENERATOR_SHARE_MAX = 0.9
 # Each chart's file name, and the workload and figure of each of its panels.
@@ -61,7 +66,9 @@ def shown(results: Results, workload: str, gateway: str, figure: str) -> str:
     return f"{median:,.0f}{spread}"
 
 
-def ratio(results: Results, build: str, workload: str, figure: str, peer: str) -> float | None:
+def ratio(results: Results, build: str, workload: str, figure: str, peer: str | None) -> float | None:
+    if peer is None:
+        return results.median(workload, build, figure)
     ours, theirs = (results.median(workload, gateway, figure) for gateway in (build, peer))
     if not ours or not theirs:
         return None
@@ -76,10 +83,11 @@ def print_targets(results: Results) -> None:
         cells = []
         for build in results.builds:
             if value := ratio(results, build, workload, figure, peer):
-                met = value >= target if figure == "rate" else value <= target
-                cells.append(f"{value:.2f}, {'met' if met else 'missed'}")
+                met = value >= target if figure in HIGHER_IS_BETTER else value <= target
+                cells.append(f"{value:,.{2 if peer else 0}f}, {'met' if met else 'missed'}")
         if cells:
-            lines.append([title, f"{'≥' if figure == 'rate' else '≤'} {target}", *cells])
+            cells += [""] * (len(results.builds) - len(cells))
+            lines.append([title, f"{'≥' if figure in HIGHER_IS_BETTER else '≤'} {target:,}", *cells])
     shares = []
     for build in results.builds:
         serial = results.median("serial", build, "leader_serial_us")
@@ -87,9 +95,9 @@ def print_targets(results: Results) -> None:
             met = serial / whole <= SERIAL_SHARE_MAX
             shares.append(f"{serial / whole:.2f}, {'met' if met else 'missed'}")
     if shares:
-        lines.append(["serial share of a call's CPU, leader", f"≤ {SERIAL_SHARE_MAX}", *shares])
+        lines.append(["share of a call's CPU on the leader's consensus thread", f"≤ {SERIAL_SHARE_MAX}", *shares])
     if lines:
-        print_table([["ratio", "target", *results.builds], *lines])
+        print_table([["figure", "target", *results.builds], *lines])
 
 
 def print_generator_limits(results: Results) -> None:

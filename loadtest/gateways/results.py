@@ -12,10 +12,22 @@ FIGURE_NAMES = {
     "cpu_us": "CPU a call, µs",
     "leader_cpu_us": "leader's CPU a call, µs",
     "leader_serial_us": "consensus thread of the leader, µs a call",
+    "leader_storage_us": "storage threads of the leader, µs a call",
     "follower_serial_us": "consensus thread of the other follower, µs a call",
     "p50_us": "p50, µs",
     "p99_us": "p99, µs",
     "memory_mb": "memory, MB",
+    "memory_kib": "memory for each, KiB",
+    "idle_cpu_percent": "CPU, % of a core",
+    "p50_ms": "p50, ms",
+    "kept_percent": "throughput kept, %",
+    "rejection_ms": "median rejection, ms",
+    "slowest_rejection_ms": "slowest rejection, ms",
+    "other_user_ms": "slowest call of another user, ms",
+    "recovery_ms": "until the rate is back, ms",
+    "pause_ms": "pause, ms",
+    "one_core_rate": "calls a second on one core",
+    "all_cores_rate": "calls a second on all cores",
 }
 # The column of the first build with `audit capture none`.
 WITHOUT_CAPTURE = "no capture"

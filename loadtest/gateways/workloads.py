@@ -91,7 +91,7 @@ WORKLOADS = {
         "three nodes, load on a follower",
         nodes=3,
         at_follower=True,
-        figures=("rate", "leader_serial_us", "follower_serial_us"),
+        figures=("rate", "leader_serial_us", "leader_storage_us", "follower_serial_us"),
     ),
     "capture": Workload("arguments of 414 bytes", call_bytes=ENVELOPE_BYTES + 414, compares_capture=True),
     "monitoring": Workload("with metrics, traces and an export", compares_monitoring=True, figures=("rate", "cpu_us")),

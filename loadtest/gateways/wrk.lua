@@ -60,16 +60,17 @@ function response(status, _, body)
   end
 end
 
-function done(summary)
+function done(summary, latency)
   local errors, times = summary.errors, worker:get("latencies")
   table.sort(times)
   print(string.format(
-    "result %d %d %d %d %.1f %s",
+    "result %d %d %d %d %.1f %d %s",
     worker:get("successes"),
     worker:get("measured"),
     worker:get("failures"),
     errors.connect + errors.read + errors.write + errors.timeout,
     (times[math.ceil(#times / 2)] or 0) * 1e6,
+    latency:percentile(50),
     worker:get("first_failure")
   ))
 end
