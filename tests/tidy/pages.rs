@@ -164,7 +164,7 @@ fn the_tests_of_known_attacks_exist() {
 #[test]
 fn every_limit_is_in_the_page_of_settings() {
     let page = tree::read("docs/reference/configuration.md");
-    let limits = tree::read("node/gate/src/limits.rs");
+    let limits = tree::read("node/limits/src/lib.rs");
     let mut findings = Vec::new();
     for line in limits.lines().filter(|line| line.starts_with("    pub ")) {
         let name = line

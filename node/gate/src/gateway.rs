@@ -82,7 +82,6 @@ pub struct Gateway {
     pub clock: Clock,
     /// The tasks of calls and connections. A shutdown waits for them.
     pub tasks: TaskTracker,
-    pub(crate) capacity: Capacity,
     pub(crate) places: CallSlots,
     /// The admission steps, for messages that are evaluated while another call is in flight.
     pub(crate) admit: Admit,
@@ -134,6 +133,7 @@ pub(crate) type Admit = for<'a> fn(
 /// The concurrency limits and timeouts of the gateway.
 #[derive(Debug)]
 pub(crate) struct CallSlots {
+    pub(crate) capacity: Capacity,
     /// The runtime for calls that would delay others on the consensus thread.
     pub(crate) elsewhere: Handle,
     /// The gateway's responses to servers' requests.
@@ -152,8 +152,9 @@ pub(crate) struct CallSlots {
 }
 
 impl CallSlots {
-    fn new(deadlines: SharedDeadlines) -> Self {
+    fn new(limits: &Limits, deadlines: SharedDeadlines) -> Self {
         Self {
+            capacity: Capacity::new(limits),
             elsewhere: Handle::current(),
             answers: Arc::new(Semaphore::new(SERVER_ANSWERS)),
             passed_on: Arc::new(Semaphore::new(PASSED_ON)),
@@ -224,8 +225,7 @@ impl Gateway {
 
             readers: Readers::new(&limits),
             metrics: Metrics::new(traces),
-            capacity: Capacity::new(&limits),
-            places: CallSlots::new(deadlines),
+            places: CallSlots::new(&limits, deadlines),
             replica,
             members,
             health,
@@ -265,7 +265,7 @@ impl Gateway {
     /// `unknown`. The node has already stopped accepting calls.
     pub async fn end(&self) {
         let all = u32::try_from(self.limits.calls).unwrap_or(u32::MAX);
-        let places = &self.capacity.slots;
+        let places = &self.places.capacity.slots;
         let drained = tokio::time::timeout(self.deadlines().drain, places.acquire_many(all));
         if drained.await.is_err() {
             tracing::warn!("calls were still in flight; their outcome is recorded as unknown");
@@ -302,7 +302,7 @@ impl Gateway {
         // Check this first: a shutdown waits for all slots, so none is free during one.
         let open = self.health.check_open();
         let place = open.and_then(|()| self.health.check_vote()).and_then(|()| {
-            let place = Arc::clone(&self.capacity.slots).try_acquire_owned();
+            let place = Arc::clone(&self.places.capacity.slots).try_acquire_owned();
             place.map_err(|_none_free| Refusal::Busy)
         });
         place.inspect_err(|refusal| self.metrics.refused(refusal))
@@ -311,7 +311,24 @@ impl Gateway {
     /// Takes a slot for a request that the gateway makes on behalf of the grant's client.
     pub(crate) fn take_slot_for(&self, grant: &Grant) -> Option<(OwnedSemaphorePermit, Share)> {
         let slot = self.take_call_slot().ok()?;
-        Some((slot, self.capacity.share_of_user(grant.party)?))
+        Some((slot, self.places.capacity.share_of_user(grant.party)?))
+    }
+
+    /// Counts a call in its server's share of the node.
+    pub(crate) fn share_of_server(&self, grant: &Grant) -> Result<Share, Refusal> {
+        let share = self.places.capacity.share_of_server(grant.server);
+        share.ok_or(Refusal::Busy)
+    }
+
+    /// Waits until the node has room to record the intent of one of the grant's calls.
+    pub(crate) async fn turn_to_record(
+        &self,
+        grant: &Grant,
+        by: Moment,
+    ) -> Result<SemaphorePermit<'_>, Refusal> {
+        let left = by.left(self.clock.moment());
+        let turn = self.places.capacity.turn(grant.party, left).await;
+        turn.ok_or(Refusal::PastAdmit)
     }
 
     /// The client's statement for a new session ID, if every node can read such an ID.
@@ -321,7 +338,7 @@ impl Gateway {
 
     /// The number of in-flight calls.
     pub fn calls(&self) -> usize {
-        let free = self.capacity.slots.available_permits();
+        let free = self.places.capacity.slots.available_permits();
         self.limits.calls.saturating_sub(free)
     }
 

@@ -106,7 +106,10 @@ pub(crate) async fn read(
     collect(&inbound.headers)
         .check_content()
         .map_err(Refusal::HeaderFault)?;
-    let room = (gateway.limits.body_bytes, gateway.capacity.body_memory());
+    let room = (
+        gateway.limits.body_bytes,
+        gateway.places.capacity.body_memory(),
+    );
     let body = inbound.take_body(room, gateway.deadlines().body).await?;
     if !may_batch(gateway, grant, inbound, &body) {
         let call = of_message(gateway, grant, inbound, body.into())?;

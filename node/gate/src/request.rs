@@ -29,14 +29,9 @@ pub(crate) async fn handle(
     mut inbound: Inbound,
     mut answer: ResponseSender,
 ) {
-    let grant = match enter::authenticate(gateway, &mut inbound, &mut answer).await {
-        Ok(grant) => grant,
-        Err(refusal) => {
-            return enter::reject_unauthenticated(gateway, &inbound, &refusal, answer).await;
-        }
-    };
-    let Some(_share) = gateway.capacity.share_of_user(grant.party) else {
-        return Box::pin(enter::reject_busy(gateway, &grant, inbound, answer)).await;
+    let (grant, _share) = match enter::identify(gateway, &mut inbound, &mut answer).await {
+        Ok(identified) => identified,
+        Err(rejection) => return answer.finish(rejection).await,
     };
     if let Some(client) = inbound.hook {
         return Box::pin(hook::handle(gateway, &grant, client, inbound, answer)).await;
@@ -62,8 +57,7 @@ async fn carry_out(
     call: Call,
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
-    let share = gateway.capacity.share_of_server(grant.server);
-    let _share = share.ok_or(Refusal::Busy)?;
+    let _share = gateway.share_of_server(grant)?;
     match call.kind() {
         CallKind::Evaluated | CallKind::Listen => match admit(gateway, grant, &[&call]).await {
             Ok((grant, all)) => run(gateway, &grant, enter::only(all)?, call, answer).await,
@@ -103,9 +97,7 @@ async fn admit(
             Box::pin(policies.note_supplied(&grant, calls, &mut decided, left)).await?;
         }
         policies.prepare_approvals(&grant, calls, &mut decided)?;
-        let left = admit_by.left(gateway.clock.moment());
-        let turn = gateway.capacity.turn(grant.party, left).await;
-        let _turn = turn.ok_or(Refusal::PastAdmit)?;
+        let _turn = gateway.turn_to_record(&grant, admit_by).await?;
         // One Raft entry reads `seen`, uses an approval, takes the quota and appends the intents.
         let reserved = ledger.reserve_and_record(&grant, calls, decided, admit_by);
         if let Reserved::Admitted(admitted) = reserved.await? {

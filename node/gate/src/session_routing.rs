@@ -325,7 +325,10 @@ async fn whole(
     mut inbound: Inbound,
     asker: &mut RequesterInfo,
 ) -> Result<Request<Full<Bytes>>, Refusal> {
-    let room = (gateway.limits.body_bytes, gateway.capacity.body_memory());
+    let room = (
+        gateway.limits.body_bytes,
+        gateway.places.capacity.body_memory(),
+    );
     let body = inbound.take_body(room, gateway.deadlines().body);
     let body = match body.await {
         Ok(body) => body,

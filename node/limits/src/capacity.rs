@@ -1,7 +1,7 @@
 //! Decides which calls a busy node takes.
 //!
-//! Calls that wait for servers use up slots, and calls that arrive too fast use up CPU time. In both
-//! cases the node rejects those who hold the most first, before it spends any work on their calls.
+//! Calls that wait for servers use up slots, and calls that arrive too fast use up CPU time. In
+//! both cases the node first rejects those who hold the most, before it works on their calls.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 
 use tollbook_commands::command::{GrantId, ServerId, UserId};
 
-/// While places are scarce, a party may hold only this fraction of those that are free. However many
-/// busy parties there are, each therefore leaves most of the rest to others.
+/// While places are scarce, a party may hold only this fraction of those that are free. However
+/// many busy parties there are, each therefore leaves most of the rest to others.
 const FREE_PLACES_DIVISOR: usize = 16;
 
 /// Whom a call is counted for.

@@ -53,8 +53,8 @@ impl<E: Engine> EntryApplier<E> {
         Ok((effects, bytes))
     }
 
-    /// Applies the entry to the in-memory state. Returns its effects, and the cluster version before
-    /// and after it.
+    /// Applies the entry to the in-memory state. Returns its effects, and the cluster version
+    /// before and after it.
     fn change_state(&self, entry: &LogEntry, place: Option<BatchId>) -> (Effects, (u16, u16)) {
         let leader = node_number(entry.log_id.leader_id.node_id);
         let node = place.map_or(leader, |place| place.node);

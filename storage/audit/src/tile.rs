@@ -5,12 +5,11 @@ use alloc::format;
 use alloc::string::String;
 
 use crate::layout::TILES;
+pub use crate::tree::TILE_HEIGHT;
 use crate::tree::{Hash, node_hash};
 
 /// Hashes in a full tile, which spans 8 levels of the tree.
 pub const TILE_HASHES: usize = 256;
-/// Levels of the tree in a tile.
-pub const TILE_HEIGHT: u32 = 8;
 
 /// Identifies a tile in the log's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

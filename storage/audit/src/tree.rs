@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 
 use sha2::{Digest, Sha256};
 
-use crate::tile::TILE_HEIGHT;
+/// Levels of the tree in a tile.
+pub const TILE_HEIGHT: u32 = 8;
 
 /// A SHA-256 hash.
 pub type Hash = [u8; 32];

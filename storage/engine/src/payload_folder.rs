@@ -289,8 +289,8 @@ impl PayloadStore for PayloadFolder {
     }
 }
 
-/// Payloads are rarely read again. Releasing their pages lets the next ones reuse that memory, where
-/// they would otherwise displace the cached audit log.
+/// Payloads are rarely read again. Releasing their pages lets the next ones reuse that memory,
+/// where they would otherwise displace the cached audit log.
 fn uncache(file: &File, bytes: u64) {
     if let length @ Some(_) = NonZero::new(bytes - bytes % UNCACHE_BYTES) {
         fadvise(file, 0, length, Advice::DontNeed).unwrap_or_default();

@@ -9,8 +9,8 @@ const BATCHES_AHEAD: usize = 2;
 
 pub(super) type Items<'s, T> = Box<dyn Iterator<Item = T> + Send + 's>;
 
-/// Without a `scope`, the caller's thread produces the items. The thread ends with the iterator, and
-/// its panic becomes that of the scope.
+/// Without a `scope`, the caller's thread produces the items. The thread ends with the iterator,
+/// and its panic becomes that of the scope.
 pub(super) fn read_ahead<'s, T: Send + 's>(
     scope: Option<&'s Scope<'s, '_>>,
     items: impl Iterator<Item = T> + Send + 's,

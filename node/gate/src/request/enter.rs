@@ -15,6 +15,7 @@ use crate::forward::{self, opens_notices, reopen};
 use crate::gateway::{Gateway, GatewayParts};
 use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
+use crate::limits::Share;
 use crate::read::{Received, RejectedMessage};
 use crate::record::ledger::{AdmissionError, Admitted};
 use crate::trace::OpenTrace;
@@ -34,8 +35,26 @@ fn admit_boxed<'a>(
     Box::pin(async move { admit(gateway, grant, &calls).await })
 }
 
+/// Authenticates a request, and counts it in its user's share of the node.
+pub(super) async fn identify(
+    gateway: &Gateway,
+    inbound: &mut Inbound,
+    answer: &mut ResponseSender,
+) -> Result<(Grant, Share), Reply> {
+    let authenticated = authenticate(gateway, inbound, answer).await;
+    let grant = authenticated.map_err(|refusal| {
+        gateway.note_unauthenticated(inbound.from().or(inbound.source), &refusal);
+        refusal.reply(&RequesterInfo::UNREAD)
+    })?;
+    if let Some(share) = gateway.places.capacity.share_of_user(grant.party) {
+        return Ok((grant, share));
+    }
+    let rejected = RejectedMessage::from(Refusal::Busy);
+    Err(Box::pin(rejected.reply(gateway, &grant, inbound)).await)
+}
+
 /// Finds the request's grant, uses up its proof of possession, and begins its receipt.
-pub(super) async fn authenticate(
+async fn authenticate(
     gateway: &Gateway,
     inbound: &mut Inbound,
     answer: &mut ResponseSender,
@@ -96,29 +115,6 @@ fn respond_boxed<'a>(
     answer: &'a mut ResponseSender,
 ) -> BoxFuture<'a, Reply> {
     Box::pin(respond(gateway, grant, call, answer))
-}
-
-/// Rejects an unauthenticated request.
-pub(super) async fn reject_unauthenticated(
-    gateway: &Gateway,
-    inbound: &Inbound,
-    refusal: &Refusal,
-    answer: ResponseSender,
-) {
-    gateway.note_unauthenticated(inbound.from().or(inbound.source), refusal);
-    answer.finish(refusal.reply(&RequesterInfo::UNREAD)).await;
-}
-
-/// Rejects a request of a user who has more than a fair share of a busy node.
-pub(super) async fn reject_busy(
-    gateway: &Gateway,
-    grant: &Grant,
-    mut inbound: Inbound,
-    answer: ResponseSender,
-) {
-    let rejected = RejectedMessage::from(Refusal::Busy);
-    let reply = rejected.reply(gateway, grant, &mut inbound).await;
-    answer.finish(reply).await;
 }
 
 /// Runs a call, and returns its response, or the end of it if a stream has begun.

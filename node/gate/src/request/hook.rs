@@ -42,7 +42,7 @@ pub(super) async fn handle(
         let limit = gateway.limits.body_bytes.max(gateway.limits.reply_bytes);
         let body = inbound
             .take_body(
-                (limit, gateway.capacity.body_memory()),
+                (limit, gateway.places.capacity.body_memory()),
                 gateway.deadlines().body,
             )
             .await?;
