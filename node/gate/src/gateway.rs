@@ -21,7 +21,7 @@ use tollbook_tokens::verifier::IssuerVerifier;
 use tollbook_upstream::routes::Servers;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
-use crate::call::Call;
+use crate::call::{Call, CallKind};
 use crate::commitments::Committers;
 use crate::decide::approvals::{Approvals, Sealer};
 use crate::decide::policies::Policies;
@@ -311,13 +311,18 @@ impl Gateway {
     /// Takes a slot for a request that the gateway makes on behalf of the grant's client.
     pub(crate) fn take_slot_for(&self, grant: &Grant) -> Option<(OwnedSemaphorePermit, Share)> {
         let slot = self.take_call_slot().ok()?;
-        Some((slot, self.places.capacity.share_of_user(grant.party)?))
+        Some((slot, self.places.capacity.count(grant.party)))
     }
 
-    /// Counts a call in its server's share of the node.
-    pub(crate) fn share_of_server(&self, grant: &Grant) -> Result<Share, Refusal> {
-        let share = self.places.capacity.share_of_server(grant.server);
-        share.ok_or(Refusal::Busy)
+    /// Counts a call in its server's share of the node, unless its user or server has too many.
+    pub(crate) fn share_for(&self, grant: &Grant, call: &Call) -> Result<Option<Share>, Refusal> {
+        // Cancellations and clients' responses end other calls, so they must get through.
+        let passes = matches!(call.kind(), CallKind::Passing | CallKind::Dropped);
+        if passes && call.asker().id.is_none() {
+            return Ok(None);
+        }
+        let share = self.places.capacity.share(grant.party, grant.server);
+        share.map(Some).ok_or(Refusal::Busy)
     }
 
     /// Waits until the node has room to record the intent of one of the grant's calls.

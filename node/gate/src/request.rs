@@ -21,7 +21,7 @@ use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
 use crate::read::{self, Received};
 use crate::record::ledger::{AdmissionError, Admitted, Reserved};
-use crate::{forward, session_routing};
+use crate::{forward, session_routing::pass_on, session_routing::whose};
 
 /// Handles one request. Every exit path sends a response that gives its reason.
 pub(crate) async fn handle(
@@ -36,8 +36,8 @@ pub(crate) async fn handle(
     if let Some(client) = inbound.hook {
         return Box::pin(hook::handle(gateway, &grant, client, inbound, answer)).await;
     }
-    if let Some(other) = session_routing::whose(gateway, &grant, &inbound).await {
-        return Box::pin(session_routing::pass_on(gateway, other, inbound, answer)).await;
+    if let Some(other) = whose(gateway, &grant, &inbound).await {
+        return Box::pin(pass_on(gateway, (&grant, other), inbound, answer)).await;
     }
     let reply = match read::read(gateway, &grant, &mut inbound).await {
         Ok(received) if inbound.aggregate.is_some() => {
@@ -57,7 +57,7 @@ async fn carry_out(
     call: Call,
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
-    let _share = gateway.share_of_server(grant)?;
+    let _share = gateway.share_for(grant, &call)?;
     match call.kind() {
         CallKind::Evaluated | CallKind::Listen => match admit(gateway, grant, &[&call]).await {
             Ok((grant, all)) => run(gateway, &grant, enter::only(all)?, call, answer).await,

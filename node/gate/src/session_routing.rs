@@ -291,7 +291,7 @@ fn answer(gateway: &Gateway, message: &[u8]) -> &'static [u8] {
 /// Forwards a request to its owner, and relays the response.
 pub(crate) async fn pass_on(
     gateway: &Arc<Gateway>,
-    owner: u32,
+    (grant, owner): (&Grant, u32),
     inbound: Inbound,
     mut answer: ResponseSender,
 ) {
@@ -300,7 +300,7 @@ pub(crate) async fn pass_on(
     let passed = async {
         let place = Arc::clone(&gateway.places.passed_on).try_acquire_owned();
         let _place = place.map_err(|_none_free| Refusal::Busy)?;
-        let request = whole(gateway, inbound, &mut asker).await?;
+        let request = whole(gateway, grant, inbound, &mut asker).await?;
         let response = ask(gateway, owner, request).await?;
         give(gateway, response, &mut answer).await
     };
@@ -322,12 +322,13 @@ pub(crate) async fn pass_on(
 /// Buffers the whole request, so that its ID is known even if the owner does not respond.
 async fn whole(
     gateway: &Gateway,
+    grant: &Grant,
     mut inbound: Inbound,
     asker: &mut RequesterInfo,
 ) -> Result<Request<Full<Bytes>>, Refusal> {
     let room = (
         gateway.limits.body_bytes,
-        gateway.places.capacity.body_memory(),
+        Some(gateway.places.capacity.body_memory(grant.party)),
     );
     let body = inbound.take_body(room, gateway.deadlines().body);
     let body = match body.await {

@@ -4,7 +4,7 @@
 //! both cases the node first rejects those who hold the most, before it works on their calls.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use tollbook_commands::command::ServerId;
 
+use crate::bodies::BodyBudget;
 use crate::resources::NodeResources;
 use crate::shares::{Party, Share, Shares};
 use crate::{BodyMemory, Limits};
@@ -40,7 +41,7 @@ pub struct Capacity {
     queued: Shares,
     /// Since the queue was last empty, a call has used a third of its time to wait for a turn.
     is_late: AtomicBool,
-    free_body_bytes: Arc<AtomicUsize>,
+    bodies: Arc<BodyBudget>,
 }
 
 impl Capacity {
@@ -57,31 +58,40 @@ impl Capacity {
             queue: Semaphore::new(QUEUED_MAX),
             queued: Shares::default(),
             is_late: AtomicBool::new(false),
-            free_body_bytes: Arc::new(AtomicUsize::new(body_bytes)),
+            bodies: BodyBudget::new(body_bytes),
         }
     }
 
-    /// Counts a call that has a slot for its user. `None` if the user must leave it to others.
-    pub fn share_of_user(&self, user: Party) -> Option<Share> {
+    /// Whether the node is overloaded, and this user has more than a share of the waiting calls.
+    pub fn is_flooding(&self, user: Party) -> bool {
         let free = self.queue.available_permits();
         let is_overloaded = free <= QUEUED_MAX / 2 || self.is_late.load(Ordering::Relaxed);
-        if is_overloaded && !self.queued.is_within_share(user, free) {
-            return None;
-        }
-        self.share(user, self.reserved)
+        is_overloaded && !self.queued.is_within_share((user, 0), free)
     }
 
-    /// The same for its server. A server may use half of the reserved slots, so that a busy user
-    /// leaves some to that server's other users.
-    pub fn share_of_server(&self, server: ServerId) -> Option<Share> {
-        self.share(Party::Server(server), self.reserved / 2)
+    /// Counts a request's slot for its user.
+    pub fn count(&self, user: Party) -> Share {
+        self.in_flight.count(user, 1)
     }
 
-    fn share(&self, party: Party, reserved: usize) -> Option<Share> {
+    /// Whether a request that is counted for this user may keep its slot for a call or a stream.
+    pub fn has_room_for(&self, user: Party) -> bool {
+        self.may_keep_slot((user, 1), self.reserved)
+    }
+
+    /// Counts the slot for the call's server too. `None` if the user or the server must leave it to
+    /// others. A server may use half of the reserved slots, so that a busy user leaves some to that
+    /// server's other users.
+    pub fn share(&self, user: Party, server: ServerId) -> Option<Share> {
+        let server = Party::Server(server);
+        let has_room =
+            self.has_room_for(user) && self.may_keep_slot((server, 0), self.reserved / 2);
+        has_room.then(|| self.in_flight.count(server, 1))
+    }
+
+    fn may_keep_slot(&self, holder: (Party, usize), reserved: usize) -> bool {
         let free_before = self.slots.available_permits() + 1;
-        let is_allowed =
-            free_before > reserved || self.in_flight.is_within_share(party, free_before);
-        is_allowed.then(|| self.in_flight.count(party))
+        free_before > reserved || self.in_flight.is_within_share(holder, free_before)
     }
 
     /// Waits, in order of arrival, for a turn to record an intent. `None` if the queue is full, or
@@ -96,7 +106,7 @@ impl Capacity {
         {
             return Some(turn);
         }
-        let _queued = (self.queue.try_acquire().ok()?, self.queued.count(user));
+        let _queued = (self.queue.try_acquire().ok()?, self.queued.count(user, 1));
         let began = Instant::now();
         // Boxed, so that it does not enlarge the future of every call.
         let turn = Box::pin(timeout(within, self.turns.acquire())).await;
@@ -107,8 +117,8 @@ impl Capacity {
     }
 
     /// The account for one request's body, which is empty at first.
-    pub fn body_memory(&self) -> BodyMemory {
-        BodyMemory::new(Arc::clone(&self.free_body_bytes))
+    pub fn body_memory(&self, user: Party) -> BodyMemory {
+        BodyMemory::new(Arc::clone(&self.bodies), user)
     }
 }
 
@@ -135,8 +145,8 @@ mod tests {
 
     fn call(node: &Capacity, id: u64, server: u8) -> Option<(OwnedSemaphorePermit, [Share; 2])> {
         let slot = Arc::clone(&node.slots).try_acquire_owned().ok()?;
-        let of_user = node.share_of_user(user(id))?;
-        let of_server = node.share_of_server(ServerId([server; 16]))?;
+        let of_user = node.count(user(id));
+        let of_server = node.share(user(id), ServerId([server; 16]))?;
         Some((slot, [of_user, of_server]))
     }
 
@@ -173,7 +183,7 @@ mod tests {
             let spare_turns = node.spare_turns.try_acquire_many(64).unwrap();
             let mut waiting = Vec::new();
             for _ in 0..=calls {
-                let is_refused = node.share_of_user(user(1)).is_none();
+                let is_refused = node.is_flooding(user(1));
                 assert_eq!(is_refused, waiting.len() == QUEUED_MAX / 2);
                 let mut turn = Box::pin(tokio::task::unconstrained(node.turn(user(1), ADMIT)));
                 assert!((&mut turn).now_or_never().is_none());
@@ -182,13 +192,13 @@ mod tests {
             tokio::time::advance(wait).await;
             drop(last_turn);
             let _last_turn = waiting.remove(0).await.unwrap();
-            assert!(node.share_of_user(user(1)).is_none());
-            assert!(node.share_of_user(user(2)).is_some());
+            assert!(node.is_flooding(user(1)));
+            assert!(!node.is_flooding(user(2)));
             drop(spare_turns);
             assert!(node.turn(user(2), Duration::ZERO).await.is_some());
             assert!(node.turn(user(1), ADMIT).await.is_none());
             drop(waiting);
-            assert!(node.share_of_user(user(1)).is_some());
+            assert!(!node.is_flooding(user(1)));
         }
     }
 }

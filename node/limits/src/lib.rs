@@ -67,7 +67,7 @@ impl Default for Limits {
             headers: 100,
             calls: resources.calls(),
             connections: resources.connections(),
-            upstream_connections: resources.calls(),
+            upstream_connections: resources.upstream_connections(),
             policy_bytes: 1 << 20,
             refusals_per_second: 50,
             refusals_burst: 500,

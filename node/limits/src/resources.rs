@@ -14,6 +14,7 @@ const CALL_BYTES: usize = 80 << 10;
 pub(crate) const CALLS_MIN: usize = 5120;
 const CALLS_MAX: usize = 32_768;
 const CONNECTIONS_MIN: usize = 8192;
+const UPSTREAM_CONNECTIONS_MIN: usize = 256;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeResources {
@@ -45,6 +46,14 @@ impl NodeResources {
 
     pub(crate) fn connections(self) -> usize {
         (self.calls() * 3 / 2).max(CONNECTIONS_MIN)
+    }
+
+    /// One slow server must not use up the files that storage needs.
+    pub(crate) fn upstream_connections(self) -> usize {
+        let files = self
+            .open_files
+            .saturating_sub(OTHER_FILES + self.connections());
+        files.clamp(UPSTREAM_CONNECTIONS_MIN, self.calls())
     }
 }
 
@@ -80,20 +89,25 @@ mod tests {
 
     #[test]
     fn the_scarcer_resource_sets_the_limits() {
-        for (gib, open_files, calls, connections) in [
-            (0, 1024, 5120, 8192),
-            (1, 1 << 20, 5120, 8192),
-            (2, 1 << 20, 6553, 9829),
-            (24, 20_000, 6325, 9487),
-            (8, 65_536, 21_504, 32_256),
-            (512, usize::MAX, 32_768, 49_152),
+        for (gib, open_files, limits) in [
+            (0, 1024, [5120, 8192, 256]),
+            (24, 10_240, [5120, 8192, 1024]),
+            (1, 1 << 20, [5120, 8192, 5120]),
+            (2, 1 << 20, [6553, 9829, 6553]),
+            (24, 20_000, [6325, 9487, 6325]),
+            (8, 65_536, [21_504, 32_256, 21_504]),
+            (512, usize::MAX, [32_768, 49_152, 32_768]),
         ] {
             let resources = NodeResources {
                 memory_bytes: gib << 30,
                 open_files,
             };
-            let found = (resources.calls(), resources.connections());
-            assert_eq!(found, (calls, connections), "{resources:?}");
+            let found = [
+                resources.calls(),
+                resources.connections(),
+                resources.upstream_connections(),
+            ];
+            assert_eq!(found, limits, "{resources:?}");
         }
     }
 

@@ -26,32 +26,33 @@ pub enum Party {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shares(Arc<Mutex<HashMap<Party, usize>>>);
 
-/// One place that is counted for a party until this is dropped.
+/// Places that are counted for a party until this is dropped.
 #[derive(Debug)]
 #[must_use]
-pub struct Share(Shares, Party);
+pub struct Share(Shares, Party, usize);
 
 impl Shares {
-    /// Whether the party may have another of `free` scarce places.
-    pub(crate) fn is_within_share(&self, party: Party, free: usize) -> bool {
-        self.held_by(party).saturating_mul(FREE_PLACES_DIVISOR) < free
+    /// Whether a party may have more of `free` scarce places, for a request that has `own` already.
+    pub(crate) fn is_within_share(&self, (party, own): (Party, usize), free: usize) -> bool {
+        let of_other_requests = self.held_by(party).saturating_sub(own);
+        of_other_requests.saturating_mul(FREE_PLACES_DIVISOR) < free
     }
 
     pub(crate) fn held_by(&self, party: Party) -> usize {
         self.0.lock().get(&party).copied().unwrap_or(0)
     }
 
-    pub(crate) fn count(&self, party: Party) -> Share {
-        *self.0.lock().entry(party).or_default() += 1;
-        Share(self.clone(), party)
+    pub(crate) fn count(&self, party: Party, places: usize) -> Share {
+        *self.0.lock().entry(party).or_default() += places;
+        Share(self.clone(), party, places)
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let Self(Shares(all), party) = self;
+        let Self(Shares(all), party, places) = self;
         if let Entry::Occupied(mut held) = all.lock().entry(*party) {
-            *held.get_mut() -= 1;
+            *held.get_mut() -= *places;
             if *held.get() == 0 {
                 held.remove();
             }

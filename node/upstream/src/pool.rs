@@ -313,7 +313,8 @@ impl PoolShared {
         admit: Moment,
     ) -> Result<Connection, NotSent> {
         lane.check_health(self.limits.connect)?;
-        let deadline = admit.min(self.clock.moment().after(self.limits.connect));
+        let now = self.clock.moment();
+        let deadline = admit.min(now.after(self.limits.connect));
         let gateway = SendGuard::new(self.clock);
         let wire = connect(
             target.origin(),
@@ -324,7 +325,10 @@ impl PoolShared {
             deadline,
         );
         let wire = wire.await;
-        lane.note_health(wire.is_ok());
+        // A call that has spent most of its time in this node says nothing about the server.
+        if !matches!(wire, Err(Late::Yes)) || deadline.left(now) >= self.limits.connect / 3 {
+            lane.note_health(wire.is_ok());
+        }
         let sender = match wire {
             Ok(UpstreamSocket::Plain(wire)) => self.drive(TokioIo::new(wire), lane).await,
             Ok(UpstreamSocket::Tls(wire)) => self.drive(TokioIo::new(wire), lane).await,

@@ -1,7 +1,7 @@
 //! Replaces a crashed leader without waiting for the election timeout.
 //!
 //! The timeout is long, because a silent leader may only be slow. A host that reports the leader's
-//! port as closed leaves no such doubt. A false report costs at most an election: reads and writes
+//! port as closed leaves no such doubt. A false report can only cause an election: reads and writes
 //! rely on quorums, never on the leader's lease.
 
 use openraft::async_runtime::watch::WatchReceiver;

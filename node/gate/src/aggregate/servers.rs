@@ -488,7 +488,7 @@ pub(super) async fn listen(
 }
 
 /// Runs a stream request through the whole pipeline, and relays its events until either side ends.
-/// Returns whether the stream opened. `ended` is called with that flag when the stream ends.
+/// Returns whether the stream opened. At its end, `ended` learns whether to try again later.
 pub(super) async fn join(
     client: &AggregateClient,
     grant: &Grant,
@@ -516,8 +516,11 @@ pub(super) async fn join(
         let is_stream = |it: &http::Response<_>| {
             it.status() == 200 && it.headers().get(CONTENT_TYPE).is_some_and(is_event_stream)
         };
+        let is_temporary = response
+            .as_ref()
+            .is_some_and(|it| it.headers().contains_key(http::header::RETRY_AFTER));
         let Some(mut body) = response.filter(is_stream).map(http::Response::into_body) else {
-            return false;
+            return is_temporary;
         };
         opened.send(()).unwrap_or_default();
         let copy = async {

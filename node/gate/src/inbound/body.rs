@@ -57,14 +57,15 @@ impl RequestBody {
     /// Reads the whole body, at most `bytes_max`, within `time`.
     pub(super) async fn take(
         &mut self,
-        (bytes_max, memory): (usize, BodyMemory),
+        (bytes_max, memory): (usize, Option<BodyMemory>),
         time: Duration,
     ) -> Result<Bytes, Refusal> {
         if self.declared.is_some_and(|bytes| bytes > bytes_max) {
             return Err(Refusal::BodyTooLarge { limit: bytes_max });
         }
         let mut body = BytesMut::with_capacity(self.declared.unwrap_or(0));
-        let (glimpse, memory) = (self.glimpse.take(), self.memory.insert(memory));
+        let glimpse = self.glimpse.take();
+        self.memory = memory;
         let read = async {
             while let Some(frame) = self.incoming.frame().await {
                 // A truncated body means that the client has left, so the error does not matter.
@@ -73,7 +74,8 @@ impl RequestBody {
                 };
                 let bytes = body.len().saturating_add(data.len());
                 let too_large = (bytes > bytes_max).then_some(bytes_max);
-                if too_large.is_some() || !memory.grow_to(bytes) {
+                if too_large.is_some() || self.memory.as_mut().is_some_and(|it| !it.grow_to(bytes))
+                {
                     self.glimpse = glimpse.map(|glimpse| glimpse.after(&body).after(&data));
                     return Err(
                         too_large.map_or(Refusal::Busy, |limit| Refusal::BodyTooLarge { limit })

@@ -44,6 +44,11 @@ pub(super) async fn respond(
         enter::prepare_session(gateway, grant, first).await;
     }
     let evaluated: Vec<&Call> = calls.iter().filter(|call| is_evaluated(call)).collect();
+    let share = evaluated.first().map(|call| gateway.share_for(grant, call));
+    let _share = match share.transpose() {
+        Ok(share) => share,
+        Err(refusal) => return refuse(refusal),
+    };
     let (grant, admitted) = if evaluated.is_empty() {
         (grant.clone(), Vec::new())
     } else {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use http::Method;
 
 use super::{admit, carry_out};
 use crate::aggregate::{self, AggregateClient, Rewritten};
@@ -46,7 +47,11 @@ pub(super) async fn identify(
         gateway.note_unauthenticated(inbound.from().or(inbound.source), &refusal);
         refusal.reply(&RequesterInfo::UNREAD)
     })?;
-    if let Some(share) = gateway.places.capacity.share_of_user(grant.party) {
+    let (capacity, user) = (&gateway.places.capacity, grant.party);
+    let share = capacity.count(user);
+    // A stream at `/mcp/` keeps its slot without a call. A hook may report a call that has run.
+    let lacks_room = inbound.method == Method::GET && !capacity.has_room_for(user);
+    if inbound.hook.is_some() || !(lacks_room || capacity.is_flooding(user)) {
         return Ok((grant, share));
     }
     let rejected = RejectedMessage::from(Refusal::Busy);

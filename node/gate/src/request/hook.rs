@@ -40,11 +40,9 @@ pub(super) async fn handle(
     let handled = async {
         // The body may contain a result. Arguments get their own limit when the call is read.
         let limit = gateway.limits.body_bytes.max(gateway.limits.reply_bytes);
+        // It takes nothing from the memory budget, whose rejection would look like a denial.
         let body = inbound
-            .take_body(
-                (limit, gateway.places.capacity.body_memory()),
-                gateway.deadlines().body,
-            )
+            .take_body((limit, None), gateway.deadlines().body)
             .await?;
         let event = HookEvent::parse(client, &body)
             .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
