@@ -139,7 +139,7 @@ console: setup #suite The console in Chromium, and its verifier compared with `t
 	$(ALL_PROGRAMS)
 	bash tests/console/run
 
-gateways: setup #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 9 minutes
+gateways: setup #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 12 minutes
 	bash .ci/mcp-proxy
 	$(ALL_PROGRAMS)
 	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \

@@ -113,13 +113,18 @@ def idle_streams(machine: Machine, executable: Path) -> Figures:
     return {"memory_kib": each, "idle_cpu_percent": 100 * busy}
 
 
-def recovery_seconds(machine: Machine, cluster: Cluster, executable: Path, highest: float) -> float:
-    """The time until the beginning of the first second in which the rate is back."""
-    ended = time.monotonic()
+def recovery_seconds(machine: Machine, overloaded: Cluster, untouched: Cluster, executable: Path) -> float:
+    """The time until the beginning of the first second in which the rate is back.
+
+    A shared machine's speed changes within a minute, so the reference is another node, measured right afterwards.
+    """
+    ended, rates = time.monotonic(), []
     while (waited := time.monotonic() - ended) <= RECOVERY_SECONDS_MAX:
-        if measure(machine, cluster, WORKLOADS["c64"], 1, executable)["rate"] >= RECOVERED_SHARE * highest:
+        rate, usual = (measure(machine, it, WORKLOADS["c64"], 1, executable)["rate"] for it in (overloaded, untouched))
+        if rate >= RECOVERED_SHARE * usual:
             return waited
-    raise BenchmarkError(f"the rate had not recovered {RECOVERY_SECONDS_MAX} s after the overload")
+        rates.append(f"{rate:,.0f} against {usual:,.0f}")
+    raise BenchmarkError(f"the rate had not recovered {RECOVERY_SECONDS_MAX} s after the overload: {', '.join(rates)}")
 
 
 def check_probes(of_busy_user: list[Response], of_other_user: list[Response]) -> list[float]:
@@ -139,8 +144,9 @@ def check_probes(of_busy_user: list[Response], of_other_user: list[Response]) ->
 def overload(machine: Machine, executable: Path) -> Figures:
     """One user offers twice the highest rate, while another makes five calls a second."""
     with ExitStack() as stack:
-        cluster = Cluster(stack, machine, WORKLOADS["c64"], executable)
+        cluster, untouched = (Cluster(stack, machine, WORKLOADS["c64"], executable) for _ in range(2))
         node = cluster.processes[0]
+        measure(machine, untouched, WORKLOADS["c64"], 1, executable)
         rates = [measure(machine, cluster, WORKLOADS["c64"], 1, executable)["rate"] for _ in range(5)]
         highest = statistics.median(rates)
         workload = Workload("overload", load="fixed", rate=round(2 * highest))
@@ -158,7 +164,7 @@ def overload(machine: Machine, executable: Path) -> Figures:
 
             generator = (executable, "--connections", str(OVERLOAD_CONNECTIONS))
             report = load_report(machine, cluster, workload, generator, OVERLOAD_SECONDS, each_second=each_second)
-        recovered = recovery_seconds(machine, cluster, executable, highest)
+        recovered = recovery_seconds(machine, cluster, untouched, executable)
         total = report["endpoints"][0]["total"]
         require(not total["lost"] + total["unsent"], f"calls got no response: {compact(total)}")
         first_half = max(memory[: len(memory) // 2 + 1])
