@@ -182,14 +182,14 @@ def overload(machine: Machine, executable: Path) -> Figures:
     }
 
 
-def output_beside(machine: Machine, executable: Path, program: str, *arguments: str) -> str:
+def output_beside(machine: Machine, executable: Path, name: str, *arguments: str) -> str:
     """Runs a benchmark that was built with `executable`, on all cores."""
-    path = executable.with_name(program)
+    path = executable.with_name(name)
     if not path.is_file():
-        raise Unsupported(f"`{program}` is not built")
+        raise Unsupported(f"`{name}` is not built")
     cores = ",".join(map(str, machine.cores))
     done = subprocess.run(["taskset", "--cpu-list", cores, path, *arguments], capture_output=True, text=True)
-    require(done.returncode == 0, f"`{program}` failed: {done.stdout[-2000:]}{done.stderr[-2000:]}")
+    require(done.returncode == 0, f"`{name}` failed: {done.stdout[-2000:]}{done.stderr[-2000:]}")
     return done.stdout
 
 
