@@ -66,7 +66,8 @@ impl Capacity {
     pub fn is_flooding(&self, user: Party) -> bool {
         let free = self.queue.available_permits();
         let is_overloaded = free <= QUEUED_MAX / 2 || self.is_late.load(Ordering::Relaxed);
-        is_overloaded && !self.queued.is_within_share((user, 0), free)
+        // Even if the queue is full, a user with no waiting call may get a spare turn.
+        is_overloaded && !self.queued.is_within_share((user, 0), free.max(1))
     }
 
     /// Counts a request's slot for its user.
@@ -172,6 +173,16 @@ mod tests {
         assert!(call(&node, 2, 3).is_some());
         drop(of_one_user);
         assert!(call(&node, 1, 1).is_some());
+    }
+
+    #[tokio::test]
+    async fn a_full_queue_still_lets_a_user_without_waiting_calls_in() {
+        let node = with_calls(20_000);
+        let _turns = node.turns.try_acquire_many(512).unwrap();
+        let _queue = node.queue.try_acquire_many(8192).unwrap();
+        let _of_one_user = node.queued.count(user(1), QUEUED_MAX);
+        assert!(node.is_flooding(user(1)) && !node.is_flooding(user(2)));
+        assert!(node.turn(user(2), ADMIT).await.is_some());
     }
 
     #[tokio::test(start_paused = true)]
