@@ -287,7 +287,7 @@ impl Inbound {
     /// Reads the body, at most `bytes_max` of it, within `time`.
     pub(crate) async fn take_body(
         &mut self,
-        (bytes_max, memory): (usize, Option<BodyMemory>),
+        (bytes_max, memory): (usize, BodyMemory),
         time: Duration,
     ) -> Result<Bytes, Refusal> {
         let body = self.body.take((bytes_max, memory), time).await?;

@@ -108,7 +108,7 @@ pub(crate) async fn read(
         .map_err(Refusal::HeaderFault)?;
     let room = (
         gateway.limits.body_bytes,
-        Some(gateway.places.capacity.body_memory(grant.party)),
+        gateway.places.capacity.body_memory(grant.party),
     );
     let body = inbound.take_body(room, gateway.deadlines().body).await?;
     if !may_batch(gateway, grant, inbound, &body) {

@@ -328,7 +328,7 @@ async fn whole(
 ) -> Result<Request<Full<Bytes>>, Refusal> {
     let room = (
         gateway.limits.body_bytes,
-        Some(gateway.places.capacity.body_memory(grant.party)),
+        gateway.places.capacity.body_memory(grant.party),
     );
     let body = inbound.take_body(room, gateway.deadlines().body);
     let body = match body.await {

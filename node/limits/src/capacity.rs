@@ -42,13 +42,15 @@ pub struct Capacity {
     /// Since the queue was last empty, a call has used a third of its time to wait for a turn.
     is_late: AtomicBool,
     bodies: Arc<BodyBudget>,
+    /// Separate, so that a flood of large calls cannot displace the report of a call that has run.
+    hook_bodies: Arc<BodyBudget>,
 }
 
 impl Capacity {
     pub fn new(limits: &Limits) -> Self {
         // A body is copied a few times on its way to the audit log.
-        let body_bytes = NodeResources::of_this_process().memory_bytes / 8;
-        let body_bytes = body_bytes.max(limits.body_bytes.saturating_mul(16));
+        let eighth = NodeResources::of_this_process().memory_bytes / 8;
+        let budget = |largest: usize| BodyBudget::new(eighth.max(largest.saturating_mul(16)));
         Self {
             slots: Arc::new(Semaphore::new(limits.calls)),
             reserved: (limits.calls / 5).min(limits.calls.saturating_sub(UNRESERVED_CALLS)),
@@ -58,7 +60,8 @@ impl Capacity {
             queue: Semaphore::new(QUEUED_MAX),
             queued: Shares::default(),
             is_late: AtomicBool::new(false),
-            bodies: BodyBudget::new(body_bytes),
+            bodies: budget(limits.body_bytes),
+            hook_bodies: budget(limits.hook_bytes()),
         }
     }
 
@@ -73,6 +76,12 @@ impl Capacity {
     /// Counts a request's slot for its user.
     pub fn count(&self, user: Party) -> Share {
         self.in_flight.count(user, 1)
+    }
+
+    /// Whether a request that is counted for this user may keep its slot, whatever it asks for.
+    /// Busy users get a quarter of the reserved slots for this: the request may end a call.
+    pub fn may_read(&self, user: Party) -> bool {
+        self.may_keep_slot((user, 1), self.reserved * 3 / 4)
     }
 
     /// Whether a request that is counted for this user may keep its slot for a call or a stream.
@@ -120,6 +129,11 @@ impl Capacity {
     /// The account for one request's body, which is empty at first.
     pub fn body_memory(&self, user: Party) -> BodyMemory {
         BodyMemory::new(Arc::clone(&self.bodies), user)
+    }
+
+    /// The same for the request of a client's hook.
+    pub fn hook_memory(&self, user: Party) -> BodyMemory {
+        BodyMemory::new(Arc::clone(&self.hook_bodies), user)
     }
 }
 
@@ -173,6 +187,35 @@ mod tests {
         assert!(call(&node, 2, 3).is_some());
         drop(of_one_user);
         assert!(call(&node, 1, 1).is_some());
+    }
+
+    #[test]
+    fn requests_that_never_become_calls_leave_slots_to_others() {
+        let node = with_calls(10_000);
+        let request = || {
+            let slot = Arc::clone(&node.slots).try_acquire_owned().ok()?;
+            let share = node.count(user(1));
+            node.may_read(user(1)).then_some((slot, share))
+        };
+        let _calls: Vec<_> = std::iter::from_fn(|| call(&node, 1, 1)).collect();
+        let unread: Vec<_> = std::iter::from_fn(request).collect();
+        assert_eq!(unread.len(), 500);
+        assert!(call(&node, 2, 1).is_some());
+    }
+
+    #[test]
+    fn calls_and_hooks_each_have_limited_memory() {
+        let node = with_calls(100);
+        let fill = |account: fn(&Capacity, Party) -> BodyMemory| -> Vec<_> {
+            let accounts = (0..1 << 20).map(|_| account(&node, user(1)));
+            let grown = accounts.map_while(|mut it| it.grow_to(4 << 20).then_some(it));
+            grown.collect()
+        };
+        let of_calls = fill(Capacity::body_memory);
+        let of_hooks = fill(Capacity::hook_memory);
+        assert!(of_calls.len() >= 12 && of_hooks.len() >= of_calls.len());
+        assert!(!node.hook_memory(user(1)).grow_to(4 << 20));
+        assert!(node.hook_memory(user(2)).grow_to(4 << 20));
     }
 
     #[tokio::test]

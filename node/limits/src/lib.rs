@@ -141,6 +141,11 @@ impl Limits {
         self.calls.max(resources::CALLS_MIN) / 2
     }
 
+    /// The size limit for the request of a client's hook, which may contain a result.
+    pub fn hook_bytes(&self) -> usize {
+        self.body_bytes.max(self.reply_bytes)
+    }
+
     /// The size limit for an event that may be a call's response, including its framing.
     pub fn answer_event_bytes(&self) -> usize {
         self.reply_bytes

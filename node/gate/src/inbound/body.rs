@@ -57,7 +57,7 @@ impl RequestBody {
     /// Reads the whole body, at most `bytes_max`, within `time`.
     pub(super) async fn take(
         &mut self,
-        (bytes_max, memory): (usize, Option<BodyMemory>),
+        (bytes_max, memory): (usize, BodyMemory),
         time: Duration,
     ) -> Result<Bytes, Refusal> {
         if self.declared.is_some_and(|bytes| bytes > bytes_max) {
@@ -65,7 +65,7 @@ impl RequestBody {
         }
         let mut body = BytesMut::with_capacity(self.declared.unwrap_or(0));
         let glimpse = self.glimpse.take();
-        self.memory = memory;
+        let memory = self.memory.insert(memory);
         let read = async {
             while let Some(frame) = self.incoming.frame().await {
                 // A truncated body means that the client has left, so the error does not matter.
@@ -74,8 +74,7 @@ impl RequestBody {
                 };
                 let bytes = body.len().saturating_add(data.len());
                 let too_large = (bytes > bytes_max).then_some(bytes_max);
-                if too_large.is_some() || self.memory.as_mut().is_some_and(|it| !it.grow_to(bytes))
-                {
+                if too_large.is_some() || !memory.grow_to(bytes) {
                     self.glimpse = glimpse.map(|glimpse| glimpse.after(&body).after(&data));
                     return Err(
                         too_large.map_or(Refusal::Busy, |limit| Refusal::BodyTooLarge { limit })

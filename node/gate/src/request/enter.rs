@@ -49,9 +49,13 @@ pub(super) async fn identify(
     })?;
     let (capacity, user) = (&gateway.places.capacity, grant.party);
     let share = capacity.count(user);
-    // A stream at `/mcp/` keeps its slot without a call. A hook may report a call that has run.
-    let lacks_room = inbound.method == Method::GET && !capacity.has_room_for(user);
-    if inbound.hook.is_some() || !(lacks_room || capacity.is_flooding(user)) {
+    // A stream at `/mcp/` keeps its slot without a call.
+    let has_room = match inbound.method {
+        Method::GET => capacity.has_room_for(user),
+        _ => capacity.may_read(user),
+    };
+    // A hook may report a call that has run.
+    if has_room && (inbound.hook.is_some() || !capacity.is_flooding(user)) {
         return Ok((grant, share));
     }
     let rejected = RejectedMessage::from(Refusal::Busy);

@@ -38,12 +38,10 @@ pub(super) async fn handle(
     mut answer: ResponseSender,
 ) {
     let handled = async {
-        // The body may contain a result. Arguments get their own limit when the call is read.
-        let limit = gateway.limits.body_bytes.max(gateway.limits.reply_bytes);
-        // It takes nothing from the memory budget, whose rejection would look like a denial.
-        let body = inbound
-            .take_body((limit, None), gateway.deadlines().body)
-            .await?;
+        // Arguments get their own limit when the call is read.
+        let memory = gateway.places.capacity.hook_memory(grant.party);
+        let room = (gateway.limits.hook_bytes(), memory);
+        let body = inbound.take_body(room, gateway.deadlines().body).await?;
         let event = HookEvent::parse(client, &body)
             .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
         drop(body);
