@@ -14,7 +14,7 @@ from urllib.request import urlopen
 import yaml
 
 from cluster import REPOSITORY, Cluster, Upstream, certificate
-from test_rules import all_rules
+from test_rules import all_rules, archive_settings
 from tollbook_kit import Process, free_port, run, secret_file, wait_until
 
 DASHBOARD = REPOSITORY / "deploy/monitoring/dashboard.json"
@@ -103,6 +103,7 @@ def alerts(stack: ExitStack) -> Iterator[str]:
     stack.callback(run, "umount", "--lazy", "n2")
     chain, key = certificate("node", 90)
     common = {"TOLLBOOK_LOG_FORMAT": "json", "TOLLBOOK_EXPORT_DIR": str(Path("exports").absolute())}
+    common |= archive_settings()
     tls = {"TOLLBOOK_TLS_CERTIFICATE": str(chain), "TOLLBOOK_TLS_KEY": str(key)}
     upstream = Upstream(stack)
     cluster = Cluster(stack, 3, upstream.url, lambda number: {**common, **(tls if number == 1 else {})})

@@ -104,11 +104,17 @@ def scrape(cluster: Cluster, node: int, accept: str = "application/openmetrics-t
         return str(response.read().decode())
 
 
+def archive_settings() -> dict[str, str]:
+    """Only a node with an archive has the archive's series."""
+    Path("archive").mkdir()
+    return {"TOLLBOOK_ARCHIVE_URL": Path("archive").absolute().as_uri()}
+
+
 def start_cluster(stack: ExitStack) -> Cluster:
     """Its nodes have the destinations and faults without which some series do not exist."""
     chain, key = certificate("node", 90)
-    tls = {"TOLLBOOK_TLS_CERTIFICATE": str(chain), "TOLLBOOK_TLS_KEY": str(key)}
-    cluster, url = Cluster(stack, 3, Upstream(stack).url, lambda _: tls), serve(stack, lambda *_: (200, b""))
+    env = {"TOLLBOOK_TLS_CERTIFICATE": str(chain), "TOLLBOOK_TLS_KEY": str(key), **archive_settings()}
+    cluster, url = Cluster(stack, 3, Upstream(stack).url, lambda _: env), serve(stack, lambda *_: (200, b""))
     witness = re.findall(r"^witness \S+ (\S+)", (cluster.nodes[0].dir / "trust.policy").read_text(), re.MULTILINE)[0]
     cluster.run("destination", "add", "d", "--type=http", "--url", url)
     cluster.run("destination", "add", "slack", "--type=slack", cluster.store("url", url))
