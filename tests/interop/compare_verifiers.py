@@ -201,6 +201,7 @@ def flips(data):
 def count_bits(folder, files):
     """How many flipped bits the second verifier finds in one log, which must be all."""
     trust, count = check.read_trust((folder / "trust.policy").read_text()), 0
+    trust += check.follow_changes(trust[0], [])
     # Lines by keys that the trust file does not name say nothing, so they may say anything.
     known = tuple(f"— {name} ".encode() for name, _ in trust[0])
     for data in [data for name, data in files.items() if "checkpoint" in name]:

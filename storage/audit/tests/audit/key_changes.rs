@@ -121,7 +121,11 @@ impl Rotated {
 
 fn verify(folder: &Folder, keys: &[u8], known: Option<&[u8]>) -> Report {
     folder.put("trust.policy", trust_text(keys).as_bytes());
-    folder.put("kept", known.unwrap_or_default());
+    // The other two verifiers use this file whenever it exists.
+    match known {
+        Some(note) => folder.put("kept", note),
+        None => drop(std::fs::remove_file(folder.root.join("kept"))),
+    }
     let options = VerifyOptions {
         known: known.map(|_| folder.root.join("kept")),
         ..VerifyOptions::default()
