@@ -305,7 +305,7 @@ fn invalid_arguments_are_a_usage_error_and_help_succeeds() {
     assert_eq!(bare.status.code(), Some(2));
     for (flag, text) in [
         ("--help", "Usage: tollbook-verify DIR"),
-        ("-V", "tollbook-verify 0"),
+        ("-V", concat!("tollbook-verify ", env!("CARGO_PKG_VERSION"))),
     ] {
         let output = folder.run(&[flag]);
         assert_eq!(output.status.code(), Some(0));
