@@ -105,6 +105,6 @@ fn live(world: &mut World) -> Result<usize, Violation> {
         members.settled()
     })?;
     let records = world.check(healing)?;
-    world.await_purges()?;
+    world.await_purges(|world| members.tend(world))?;
     Ok(records)
 }

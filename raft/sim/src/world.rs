@@ -445,13 +445,18 @@ impl World {
     }
 
     /// Runs until every member has purged the entries so far, if this run rotates the Raft log.
-    pub(crate) fn await_purges(&mut self) -> Result<(), Violation> {
+    /// `tend` retires a node whose removal completes only now.
+    pub(crate) fn await_purges(
+        &mut self,
+        mut tend: impl FnMut(&mut Self),
+    ) -> Result<(), Violation> {
         let applied = self.machines.values().filter_map(Machine::applied).max();
         let Some((rotate_us, index)) = self.plan.rotate_us.zip(applied) else {
             return Ok(());
         };
         let deadline = self.now_us + 4 * rotate_us + PURGE_MARGIN_US;
         loop {
+            tend(self);
             let mut members = self.machines.iter().filter(|(_, machine)| machine.counts());
             match members.try_for_each(|(node, m)| invariants::check_purged(*node, &m.disk, index))
             {
