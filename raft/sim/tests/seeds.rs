@@ -1,7 +1,9 @@
 //! Runs a few seeds and every seed that has ever failed, and checks that runs are deterministic.
 
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
+use std::thread;
 
 use tollbook_sim::{Fault, Outcome, Setting, run};
 
@@ -17,10 +19,15 @@ fn holds(seed: u64, setting: &Setting) -> Outcome {
 
 #[test]
 fn the_invariants_hold_for_a_few_seeds() {
-    let mut records = 0;
-    for seed in 0..SEEDS {
-        records += holds(seed, &Setting::default()).records;
-    }
+    let records_of = |seeds: Range<u64>| -> usize {
+        let outcomes = seeds.map(|seed| holds(seed, &Setting::default()));
+        outcomes.map(|outcome| outcome.records).sum()
+    };
+    // This is the longest test of its binary, so it would leave the other cores idle.
+    let records = thread::scope(|scope| {
+        let first_half = scope.spawn(|| records_of(0..SEEDS / 2));
+        records_of(SEEDS / 2..SEEDS) + first_half.join().unwrap()
+    });
     // A simulation in which nothing happens would satisfy every invariant.
     assert!(records > 100 * usize::try_from(SEEDS).unwrap());
 }
