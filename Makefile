@@ -73,7 +73,7 @@ demo: setup ## An agent's calls through the gateway, each decision, and the audi
 	$(CARGO_TARGET_DIR)/debug/tollbook demo
 
 test: setup ## All tests that need no other program
-	@echo 'building and running all tests: 10 to 20 minutes on two cores'
+	@echo 'building and running all tests: half an hour or more on two cores'
 	$(CARGO) test --locked --workspace
 	suite=$$(bash .ci/schema-suite) && TOLLBOOK_SCHEMA_SUITE="$$suite" \
 		$(CARGO) test --locked --workspace --test policy -- --ignored public_suite
