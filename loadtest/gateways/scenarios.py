@@ -32,8 +32,9 @@ OVERLOAD_CONNECTIONS = 8000
 REJECTION_SECONDS_MAX = 0.5
 ADMIT_SECONDS = 3
 RECOVERY_SECONDS_MAX = 5
-# Single seconds vary by more than a tenth.
+# On a shared machine, an untouched node's rate can change by a third from one sample to the next.
 RECOVERED_SHARE = 0.8
+RECOVERY_SAMPLE_SECONDS = 0.5
 MEMORY_GROWTH_MAX = 1.2
 KILLS = 5
 RECHECKED_CALLS = 300_000
@@ -114,13 +115,16 @@ def idle_streams(machine: Machine, executable: Path) -> Figures:
 
 
 def recovery_seconds(machine: Machine, overloaded: Cluster, untouched: Cluster, executable: Path) -> float:
-    """The time until the beginning of the first second in which the rate is back.
+    """The time until the beginning of the first sample in which the rate is back.
 
     A shared machine's speed changes within a minute, so the reference is another node, measured right afterwards.
     """
     ended, rates = time.monotonic(), []
     while (waited := time.monotonic() - ended) <= RECOVERY_SECONDS_MAX:
-        rate, usual = (measure(machine, it, WORKLOADS["c64"], 1, executable)["rate"] for it in (overloaded, untouched))
+        rate, usual = (
+            measure(machine, cluster, WORKLOADS["c64"], RECOVERY_SAMPLE_SECONDS, executable)["rate"]
+            for cluster in (overloaded, untouched)
+        )
         if rate >= RECOVERED_SHARE * usual:
             return waited
         rates.append(f"{rate:,.0f} against {usual:,.0f}")
