@@ -1,4 +1,4 @@
-//! Measures a node's startup time and memory with the maximum number of credentials.
+//! Measures a node's startup time and memory with nearly the maximum number of credentials.
 
 use std::io::{BufReader, Write as _};
 use std::net::TcpStream;
@@ -13,7 +13,8 @@ use crate::cluster::http;
 use crate::cluster::nodes::{self, Node, Ports};
 use crate::processes::{HarnessError, executable};
 
-const CREDENTIALS: usize = 10_000;
+/// The limit is 10,000, and the gateway's own keys count towards it.
+const CREDENTIALS: usize = 9_900;
 /// The wait between starting a node and measuring its memory.
 const IDLE_FOR: Duration = Duration::from_secs(1);
 
@@ -30,7 +31,7 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
         full_us.saturating_sub(empty_us),
         full_kib.saturating_sub(empty_kib),
     );
-    let what = |cost: &str| format!("10,000 credentials of 100 bytes: {cost}");
+    let what = |cost: &str| format!("{CREDENTIALS} credentials of 100 bytes: {cost}");
     Ok([
         Row::aimed(
             &what("later start"),
