@@ -139,7 +139,7 @@ console: setup #suite The console in Chromium, and its verifier compared with `t
 	$(ALL_PROGRAMS)
 	bash tests/console/run
 
-gateways: setup #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 12 minutes
+gateways: setup #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 15 minutes
 	bash .ci/mcp-proxy
 	$(ALL_PROGRAMS)
 	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \
@@ -153,8 +153,6 @@ slow-disk: setup #suite Nodes under load must respond in time while their syncs 
 all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and every microbenchmark
 	.ci/install valgrind valgrind
 	$(ALL_PROGRAMS)
-	before=$$($(PREVIOUS) $(firstword $(UPGRADE_FROM))) && \
-		bench/instructions --before "$$before"
 	$(PROGRAMS)/loadtest targets
 	$(PROGRAMS)/loadtest speed curves --figures docs/figures
 	bench/instructions
