@@ -96,7 +96,7 @@ networkPolicy:
         - podSelector: {}
 
 persistence:
-  # The audit log grows by about 1.5 KiB a call, on every node.
+  # The audit log grows by about 1.6 KiB a call, on every node.
   size: 20Gi
   # Use block storage with fast fsync, not NFS. Empty means the default class.
   storageClass: ""
